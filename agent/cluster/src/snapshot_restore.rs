@@ -7,7 +7,7 @@ use bytes::Bytes;
 use swarmer_core::model::{CodecError, Op, Refusal, Reply, Requester, Saved};
 use swarmer_plan::versions::OLDEST_MEMBER;
 use swarmer_runtime::pki::random;
-use swarmer_runtime::task::{Looper, Next, Round, RoundResult, Shutdown, clock};
+use swarmer_runtime::task::{Looper, Next, RoundResult, Shutdown, clock};
 use tokio::task::{JoinError, spawn_blocking};
 
 use crate::store::{Store, StoreError};
@@ -98,33 +98,23 @@ fn check(reply: Reply) -> Result<(), RestoreError> {
 
 /// Discards the parts of a restore whose client or server has gone. Runs on every server.
 pub async fn discard_abandoned(store: Arc<Store>, shutdown: Shutdown) {
-    let round = Cleanup { store, seen: None };
+    let mut seen = None;
     Looper::new("abandoned restores", ABANDONED_AFTER, &shutdown)
-        .run_cancellable(round)
+        .repeat_cancellable(async move || discard_unchanged(&store, &mut seen).await)
         .await;
 }
 
-struct Cleanup {
-    store: Arc<Store>,
-    /// The index of the newest staged part in the previous round.
-    seen: Option<u64>,
-}
-
-impl Round for Cleanup {
-    async fn round(&mut self) -> RoundResult {
-        let staged = self.store.state().staged_restore();
-        let before = std::mem::replace(&mut self.seen, staged);
-        if let Some(index) = staged
-            && staged == before
-            && self
-                .store
-                .compare_and_set(Op::RestoreDiscard { index })
-                .await?
-        {
-            tracing::warn!("discarded the parts of a snapshot whose restore was abandoned");
-        }
-        Ok(Next::OnTick)
+/// `seen` is the index of the newest staged part in the previous round.
+async fn discard_unchanged(store: &Store, seen: &mut Option<u64>) -> RoundResult {
+    let staged = store.state().staged_restore();
+    let before = std::mem::replace(seen, staged);
+    if let Some(index) = staged
+        && staged == before
+        && store.compare_and_set(Op::RestoreDiscard { index }).await?
+    {
+        tracing::warn!("discarded the parts of a snapshot whose restore was abandoned");
     }
+    Ok(Next::OnTick)
 }
 
 #[cfg(test)]
@@ -181,15 +171,15 @@ mod tests {
     async fn r14_only_a_restore_without_progress_is_discarded() {
         let cluster = cluster();
         let store = cluster.store();
-        let mut cleanup = Cleanup { store, seen: None };
+        let mut seen = None;
         for number in 0..2 {
             let id = 1;
             let bytes = Bytes::new();
             cluster.apply(Op::RestorePart { id, number, bytes });
-            cleanup.round().await.unwrap();
+            discard_unchanged(&store, &mut seen).await.unwrap();
             assert!(cluster.state().staged_restore().is_some());
         }
-        cleanup.round().await.unwrap();
+        discard_unchanged(&store, &mut seen).await.unwrap();
         assert_eq!(cluster.state().staged_restore(), None);
     }
 }

@@ -4,7 +4,7 @@
 use std::net::Ipv4Addr;
 use std::path::Path;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use if_addrs::IfAddr;
 use ipnet::{IpNet, Ipv4Net};
@@ -19,7 +19,7 @@ use swarmer_plan::floating_ip::{
 use swarmer_plan::proxy::SETTING;
 use swarmer_plan::spec::node::{Availability, NodeView};
 use swarmer_runtime::disk::{self, DataDir, DiskError};
-use swarmer_runtime::task::{Looper, Next, Round, RoundResult, Shutdown, clock};
+use swarmer_runtime::task::{Looper, Next, Shutdown, clock};
 use tokio::net::UdpSocket;
 use tokio::process::Command;
 use tokio::time::{sleep, timeout};
@@ -108,14 +108,56 @@ pub(crate) struct FloatingIp {
     pub(crate) report: Arc<Report>,
     pub(crate) disk: DataDir,
     pub(crate) engine: Arc<LocalEngine>,
-    pub(crate) last_answer: Instant,
-    pub(crate) last_candidacy: Instant,
 }
 
 impl FloatingIp {
     pub(crate) async fn run(self, shutdown: Shutdown) {
+        let mut last_answer = clock::now();
+        let mut last_candidacy = clock::now();
+        let round = async move || {
+            let (answers, availability) =
+                tokio::join!(is_proxy_healthy(self.address.into()), self.availability());
+            let setting = SETTING.read(&self.store.state());
+            let is_proxy_on = setting.is_ok_and(|(setting, _)| {
+                setting.is_some_and(|setting| !setting.certificates_only)
+            });
+            if answers || !is_proxy_on {
+                last_answer = clock::now();
+            }
+            if !is_proxy_on || Path::new(RUN_DIRECTORY).join("vrrp.pid").exists() {
+                last_candidacy = clock::now();
+            }
+            let mut own = own_networks().into_iter();
+            let fact = FloatingReport {
+                address: self.address,
+                is_held: is_held() || own.any(|(_, network)| network.addr() == self.address),
+                is_candidate: last_candidacy.elapsed() < STARTS_WITHIN,
+                answers: last_answer.elapsed() < MOVES_WITHIN,
+                is_proxy_on,
+            };
+            self.report.set(FLOATING_IP, fact);
+            let requested = self.disk.path(RELEASE_FILE).metadata();
+            let requested = requested.and_then(|file| file.modified()).ok();
+            let is_old = |time| {
+                !clock::wall()
+                    .duration_since(time)
+                    .is_ok_and(|age| age < RELUCTANT_FOR)
+            };
+            match (availability, requested) {
+                // A drain with plain `docker` is noticed only here. A pause is no maintenance: the agents pause every node
+                // that was unreachable for a moment (S5).
+                (Some(Availability::Drain), None) => {
+                    release(self.node, &self.store, self.disk.root()).await?
+                }
+                (Some(Availability::Active), Some(time)) if is_old(time) => {
+                    self.disk.remove(RELEASE_FILE)?
+                }
+                _ => {}
+            }
+            Ok(Next::OnTick)
+        };
         Looper::new("floating IP", INTERVAL, &shutdown)
-            .run(self)
+            .repeat(round)
             .await;
     }
 
@@ -127,49 +169,5 @@ impl FloatingIp {
         let node = listed.ok()?.ok()?.pop()?;
         let mut all = Availability::NAMES.into_iter().map(|(_, known)| known);
         all.find(|known| NodeView(&node).has_availability(*known))
-    }
-}
-
-impl Round for FloatingIp {
-    async fn round(&mut self) -> RoundResult {
-        let (answers, availability) =
-            tokio::join!(is_proxy_healthy(self.address.into()), self.availability());
-        let setting = SETTING.read(&self.store.state());
-        let is_proxy_on = setting
-            .is_ok_and(|(setting, _)| setting.is_some_and(|setting| !setting.certificates_only));
-        if answers || !is_proxy_on {
-            self.last_answer = clock::now();
-        }
-        if !is_proxy_on || Path::new(RUN_DIRECTORY).join("vrrp.pid").exists() {
-            self.last_candidacy = clock::now();
-        }
-        let mut own = own_networks().into_iter();
-        let fact = FloatingReport {
-            address: self.address,
-            is_held: is_held() || own.any(|(_, network)| network.addr() == self.address),
-            is_candidate: self.last_candidacy.elapsed() < STARTS_WITHIN,
-            answers: self.last_answer.elapsed() < MOVES_WITHIN,
-            is_proxy_on,
-        };
-        self.report.set(FLOATING_IP, fact);
-        let requested = self.disk.path(RELEASE_FILE).metadata();
-        let requested = requested.and_then(|file| file.modified()).ok();
-        let is_old = |time| {
-            !clock::wall()
-                .duration_since(time)
-                .is_ok_and(|age| age < RELUCTANT_FOR)
-        };
-        match (availability, requested) {
-            // A drain with plain `docker` is noticed only here. A pause is no maintenance: the agents pause every node
-            // that was unreachable for a moment (S5).
-            (Some(Availability::Drain), None) => {
-                release(self.node, &self.store, self.disk.root()).await?
-            }
-            (Some(Availability::Active), Some(time)) if is_old(time) => {
-                self.disk.remove(RELEASE_FILE)?
-            }
-            _ => {}
-        }
-        Ok(Next::OnTick)
     }
 }

@@ -10,7 +10,7 @@ use futures_util::future::join_all;
 use swarmer_core::model::{Member, NodeId, Role};
 use swarmer_plan::facts;
 use swarmer_plan::health::slow_servers::{Latency, Measurement, Samples, ServerLatency};
-use swarmer_runtime::task::{Looper, Next, Round, RoundResult, Shutdown, clock};
+use swarmer_runtime::task::{Looper, Next, Shutdown, clock};
 
 use super::connections::Peers;
 use super::messages::{Call, CallReply};
@@ -32,9 +32,28 @@ pub struct LatencyProbe {
 }
 
 impl LatencyProbe {
-    pub async fn run(self, shutdown: Shutdown) {
-        let looper = Looper::new("latency", TICK, &shutdown);
-        looper.run_cancellable(self).await;
+    pub async fn run(mut self, shutdown: Shutdown) {
+        let round = async move || {
+            let measurement = self.measure().await;
+            let slow_servers = measurement.slow_servers(clock::multiplier());
+            if self.raft.is_some() {
+                self.report.set(facts::SLOW_SERVERS, slow_servers.clone());
+            }
+            let log = self.raft.as_ref().map(|raft| raft.log().stats());
+            let others = measurement.servers.into_iter();
+            *self.store.latencies.lock() = Latencies {
+                round_trips: others
+                    .filter(|(name, _)| *name != measurement.node)
+                    .map(|(name, server)| (name, server.round_trip.latest))
+                    .collect(),
+                fsyncs: log.map(|stats| (stats.syncs, stats.sync_time)),
+                slow_servers,
+            };
+            Ok(Next::OnTick)
+        };
+        Looper::new("latency", TICK, &shutdown)
+            .repeat_cancellable(round)
+            .await;
     }
 
     /// Returns the round trip and the server's fsync times, if the server answers.
@@ -85,26 +104,5 @@ impl LatencyProbe {
             has_leader: self.store.contact().leader.is_some(),
             servers: answering,
         }
-    }
-}
-
-impl Round for LatencyProbe {
-    async fn round(&mut self) -> RoundResult {
-        let measurement = self.measure().await;
-        let slow_servers = measurement.slow_servers(clock::multiplier());
-        if self.raft.is_some() {
-            self.report.set(facts::SLOW_SERVERS, slow_servers.clone());
-        }
-        let log = self.raft.as_ref().map(|raft| raft.log().stats());
-        let others = measurement.servers.into_iter();
-        *self.store.latencies.lock() = Latencies {
-            round_trips: others
-                .filter(|(name, _)| *name != measurement.node)
-                .map(|(name, server)| (name, server.round_trip.latest))
-                .collect(),
-            fsyncs: log.map(|stats| (stats.syncs, stats.sync_time)),
-            slow_servers,
-        };
-        Ok(Next::OnTick)
     }
 }

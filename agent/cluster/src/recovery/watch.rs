@@ -11,7 +11,7 @@ use swarmer_core::model::{Member, MemberStatus, Role};
 use swarmer_core::state::epoch::{Recovery, first_index};
 use swarmer_plan::facts;
 use swarmer_plan::recovery::Contact;
-use swarmer_runtime::task::{Looper, Next, Round, RoundResult, Shutdown, clock};
+use swarmer_runtime::task::{Looper, Next, Shutdown, clock};
 
 use super::Recoveries;
 use super::exchange::Target;
@@ -47,12 +47,52 @@ impl Recoveries {
     }
 
     pub async fn watch(self: Arc<Self>, shutdown: Shutdown) {
-        let watcher = Watcher {
-            recoveries: self,
-            searched: None,
-            paused_since: None,
+        // When this server last ran `search`. Reset when it loses the leadership.
+        let mut searched: Option<Instant> = None;
+        let mut paused_since: Option<Instant> = None;
+        let round = async move || {
+            let store = &self.parts.store;
+            let log_epoch = self.follow_own_state();
+            let leader = store.contact().leader;
+            let recovery = store.recovery();
+            if recovery.is_some() {
+                self.allow_elections_in(log_epoch);
+            }
+            if self.parts.leader.is_led() {
+                *self.last_leader.lock() = Some(clock::now());
+            }
+            let state = store.state();
+            let is_behind = first_index(state.index()) > store.epoch().first_index();
+            let has_started =
+                state.cluster().is_some() || self.raft().is_none_or(|raft| !raft.is_new());
+            let is_due = paused_since.is_none_or(|at| clock::now() - at >= LONG_PAUSE);
+            if leader == Some(self.parts.node.id) {
+                self.record_log_evidence().await;
+            }
+            // A rolled-back server may be unaware of it: it was cut off at its start, or was restored with its memory.
+            let must_notify = store
+                .rollbacks
+                .others()
+                .values()
+                .any(|rollback| !rollback.is_suspended);
+            if is_due && (leader.is_none() && has_started || is_behind || must_notify) {
+                let contacts = self.compare_all(&self.servers()).await;
+                let slow = store.latencies.lock().slow_servers.clone();
+                let is_slow = slow.is_some_and(|servers| servers.has_quorum);
+                paused_since =
+                    (is_slow || contacts.contains(&Contact::Unanswered)).then(clock::now);
+            }
+            match recovery.filter(|_| leader == Some(self.parts.node.id)) {
+                Some(recovery) if searched.is_none_or(|at| clock::now() - at >= SEARCH_EVERY) => {
+                    self.search(&recovery, searched.is_none()).await;
+                    searched = Some(clock::now());
+                }
+                Some(_) => {}
+                None => searched = None,
+            }
+            Ok(Next::OnTick)
         };
-        Looper::new("epoch", TICK, &shutdown).run(watcher).await;
+        Looper::new("epoch", TICK, &shutdown).repeat(round).await;
     }
 
     /// The addresses at which this node can join again.
@@ -119,64 +159,5 @@ fn target(member: &Member) -> Target {
         node: member.id,
         role: member.role,
         address: member.rpc(),
-    }
-}
-
-struct Watcher {
-    recoveries: Arc<Recoveries>,
-    /// When this server last ran `search`. Reset when it loses the leadership.
-    searched: Option<Instant>,
-    paused_since: Option<Instant>,
-}
-
-impl Round for Watcher {
-    async fn round(&mut self) -> RoundResult {
-        let this = &self.recoveries;
-        let store = &self.recoveries.parts.store;
-        let log_epoch = this.follow_own_state();
-        let leader = store.contact().leader;
-        let recovery = store.recovery();
-        if recovery.is_some() {
-            this.allow_elections_in(log_epoch);
-        }
-        if this.parts.leader.is_led() {
-            *this.last_leader.lock() = Some(clock::now());
-        }
-        let state = store.state();
-        let is_behind = first_index(state.index()) > store.epoch().first_index();
-        let has_started =
-            state.cluster().is_some() || this.raft().is_none_or(|raft| !raft.is_new());
-        let is_due = self
-            .paused_since
-            .is_none_or(|at| clock::now() - at >= LONG_PAUSE);
-        if leader == Some(this.parts.node.id) {
-            this.record_log_evidence().await;
-        }
-        // A rolled-back server may be unaware of it: it was cut off at its start, or was restored with its memory.
-        let must_notify = store
-            .rollbacks
-            .others()
-            .values()
-            .any(|rollback| !rollback.is_suspended);
-        if is_due && (leader.is_none() && has_started || is_behind || must_notify) {
-            let contacts = this.compare_all(&this.servers()).await;
-            let slow = store.latencies.lock().slow_servers.clone();
-            let is_slow = slow.is_some_and(|servers| servers.has_quorum);
-            self.paused_since =
-                (is_slow || contacts.contains(&Contact::Unanswered)).then(clock::now);
-        }
-        match recovery.filter(|_| leader == Some(this.parts.node.id)) {
-            Some(recovery)
-                if self
-                    .searched
-                    .is_none_or(|at| clock::now() - at >= SEARCH_EVERY) =>
-            {
-                this.search(&recovery, self.searched.is_none()).await;
-                self.searched = Some(clock::now());
-            }
-            Some(_) => {}
-            None => self.searched = None,
-        }
-        Ok(Next::OnTick)
     }
 }

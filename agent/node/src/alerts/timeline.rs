@@ -9,7 +9,7 @@ use swarmer_plan::alerts::timeline::{
     LEADERLESS_WAIT, Leaderless, TIMELINE, Timeline, deployed_services, unrecorded,
 };
 use swarmer_runtime::disk::DataDir;
-use swarmer_runtime::task::{BoxError, Looper, Next, Round, RoundResult, clock};
+use swarmer_runtime::task::{BoxError, Looper, Next, RoundResult, clock};
 
 use super::context::Context;
 
@@ -33,7 +33,7 @@ pub(crate) struct Recorder {
 impl Recorder {
     pub(crate) async fn run(context: Context, disk: DataDir) {
         let looper = Looper::new("timeline", TICK, &context.shutdown);
-        let this = Self {
+        let mut this = Self {
             leaderless: disk
                 .read_versioned(FILE, JsonVersion::FIRST)
                 .unwrap_or_default(),
@@ -43,7 +43,21 @@ impl Recorder {
             current: Timeline::default(),
             leaderless_since: None,
         };
-        looper.run_cancellable(this).await;
+        let round = async move || {
+            match Box::pin(this.record()).await {
+                // The loss of the leader has its own line in the log.
+                Err(error)
+                    if matches!(
+                        error.downcast_ref(),
+                        Some(StoreError::NoLeader | StoreError::Unknown(_))
+                    ) =>
+                {
+                    Ok(Next::OnTick)
+                }
+                result => result,
+            }
+        };
+        looper.repeat_cancellable(round).await;
     }
 
     /// Notes when a time without a leader begins and ends.
@@ -145,22 +159,5 @@ impl Recorder {
         }
         self.current.clone_from(&self.stored);
         Ok(Next::OnTick)
-    }
-}
-
-impl Round for Recorder {
-    async fn round(&mut self) -> RoundResult {
-        match Box::pin(self.record()).await {
-            // The loss of the leader has its own line in the log.
-            Err(error)
-                if matches!(
-                    error.downcast_ref(),
-                    Some(StoreError::NoLeader | StoreError::Unknown(_))
-                ) =>
-            {
-                Ok(Next::OnTick)
-            }
-            result => result,
-        }
     }
 }

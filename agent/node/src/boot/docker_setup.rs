@@ -35,7 +35,7 @@ use crate::docker::{Admit, Containers, EngineProxy, LocalEngine, audit_names, tr
 use crate::exits::report_causes;
 use crate::jobs::{Runner, Scheduler};
 use crate::machine::systemd::machine_is_stopping;
-use crate::operations::RunCleanup;
+use crate::operations::clean_up_runs;
 use crate::proxy::{DrainLoop, Link, ProxyConfigServer, Source};
 use crate::rpc_server::inventory::InventoryServer;
 use crate::service_health::FailureReporter;
@@ -45,7 +45,7 @@ use crate::site::container_ca;
 use crate::swarm::activity::SwarmActivity;
 use crate::swarm::copies::{CopyLoop, transfer};
 use crate::swarm::{
-    EngineUnit, FromServer, FromState, JoinInfo, NodeSettingsLoop, ServerParts, SwarmLoop,
+    EngineUnit, FromServer, FromState, JoinInfo, ServerParts, SwarmLoop, keep_node_settings,
     networks, report_hidden,
 };
 
@@ -226,16 +226,14 @@ pub(super) fn deploys(joined: &Joined<'_>, server: &RaftServer) -> Arc<Deploys> 
         };
         let failures = Box::pin(failures.run(shutdown.clone()));
         agent.tasks.critical("failed services", failures);
-        let settings = NodeSettingsLoop {
-            reviewed: clock::now(),
-            node: agent.node.id,
-            store: Arc::clone(&store),
-            engine: Arc::clone(&engine),
-        };
-        agent
-            .tasks
-            .critical("node settings", Box::pin(settings.run(shutdown.clone())));
-        let cleanup = RunCleanup { store, engine }.run(agent.tasks.shutdown().clone());
+        let settings = keep_node_settings(
+            agent.node.id,
+            Arc::clone(&store),
+            Arc::clone(&engine),
+            shutdown.clone(),
+        );
+        agent.tasks.critical("node settings", Box::pin(settings));
+        let cleanup = clean_up_runs(store, engine, shutdown.clone());
         agent.tasks.critical("cleanup of runs", Box::pin(cleanup));
     }
     deploys

@@ -20,7 +20,6 @@ use swarmer_plan::site::SITE_REPORT;
 use swarmer_runtime::pki::{FrontCertificate, tls};
 use swarmer_runtime::site::of_this_host;
 use swarmer_runtime::task::ListenerSet;
-use swarmer_runtime::task::clock;
 use tokio::sync::watch;
 
 use super::agent::Agent;
@@ -317,8 +316,6 @@ fn watch_floating_ip(agent: &Agent) {
         report: Arc::clone(&agent.report),
         disk: agent.disk.clone(),
         engine: Arc::clone(&agent.engine),
-        last_answer: clock::now(),
-        last_candidacy: clock::now(),
     };
     let shutdown = agent.tasks.shutdown().clone();
     agent.tasks.spawn("floating IP", watcher.run(shutdown));

@@ -17,7 +17,7 @@ use super::error::AgentError;
 use super::member::{Joined, StartedServer};
 use crate::registry::{
     Admission, Authorizer, Bucket, BucketLoop, Credential, Front, ImageCopier, ImageCopyLoop,
-    Images, Peers, PolicyLoop, RereadLoop, Serves, UpkeepLoop,
+    Images, Peers, Serves, UpkeepLoop, enforce_policy, reread_images,
 };
 
 /// Serves the registry's port: a server stores images, a worker asks the servers.
@@ -81,10 +81,10 @@ fn images(
         let bucket = BucketLoop::run(images.clone(), bucket, report, tasks.shutdown());
         tasks.critical("images' bucket", bucket);
     }
-    let reread = RereadLoop::run(images.clone(), tasks.shutdown());
+    let reread = reread_images(images.clone(), tasks.shutdown().clone());
     tasks.critical("images' check", reread);
     let engine = manager(&agent.config, &agent.engine);
-    let policy = PolicyLoop::run(images.clone(), engine.ok(), tasks.shutdown());
+    let policy = enforce_policy(images.clone(), engine.ok(), tasks.shutdown().clone());
     tasks.critical("images' policy", policy);
     if let Ok(engine) = manager(&agent.config, &agent.engine)
         && let Some(server) = server

@@ -20,7 +20,7 @@ use crate::registry::Images;
 use crate::services;
 use crate::swarm::{BeforeRestore, HeartbeatLoop};
 use crate::volumes::backup_state::BackupReporter;
-use crate::volumes::host::copied::CopyReporter;
+use crate::volumes::host::copied::report_copies;
 use crate::volumes::{self, Context, Coordinator, Host, LocalRestic};
 
 /// Whoever forces a node to leave may have no Swarm any more that could move anything.
@@ -55,7 +55,7 @@ pub(super) fn start(
         .rpc_server
         .set_volumes(joined.certificates(), Arc::clone(&host));
     tasks.critical("folders of volumes", Arc::clone(&host).keep_up(shutdown()));
-    let copies = CopyReporter::run(Arc::clone(&host), report(), shutdown());
+    let copies = report_copies(Arc::clone(&host), report(), shutdown());
     tasks.critical("copied volumes", copies.boxed());
     let guard = Arc::clone(&host).guard(shutdown());
     tasks.critical("volume guard", guard.boxed());

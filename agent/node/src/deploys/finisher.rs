@@ -16,7 +16,7 @@ use swarmer_plan::deploys::finished::{self, Exit};
 use swarmer_plan::spec::labels::STACK_LABEL;
 use swarmer_plan::spec::task::{TaskState, TaskView};
 use swarmer_plan::spec::views::{ServiceView, spec_of};
-use swarmer_runtime::task::{Looper, Next, Round, RoundResult, Shutdown, clock};
+use swarmer_runtime::task::{Looper, Next, Shutdown, clock};
 
 use super::Deploys;
 use crate::docker::{EngineError, Filter, LocalEngine};
@@ -44,15 +44,27 @@ impl Finisher {
         deploys: Arc<Deploys>,
         shutdown: Shutdown,
     ) {
-        let this = Self {
+        let mut this = Self {
             store,
             engine,
             deploys,
             handled: BTreeSet::new(),
             is_watching: false,
         };
+        let round = async move || {
+            // An engine that is not a working manager is reported elsewhere.
+            if let Err(error) = Box::pin(this.watch()).await {
+                tracing::debug!(%error, "cannot check whether one-off services have finished");
+            }
+            tokio::time::sleep(this.engine.latency().rest()).await;
+            Ok(if this.is_watching {
+                Next::After(WHILE_WATCHING)
+            } else {
+                Next::OnTick
+            })
+        };
         Looper::new("one-off services", TICK, &shutdown)
-            .run_cancellable(this)
+            .repeat_cancellable(round)
             .await;
     }
 
@@ -112,23 +124,5 @@ impl Finisher {
 
     async fn has_ended_by_itself(&self, exit: &Exit) -> bool {
         cause_of(&self.store, exit).await == Some(ExitCause::ByItself)
-    }
-}
-
-impl Round for Finisher {
-    fn rest(&self) -> Duration {
-        self.engine.latency().rest()
-    }
-
-    async fn round(&mut self) -> RoundResult {
-        // An engine that is not a working manager is reported elsewhere.
-        if let Err(error) = Box::pin(self.watch()).await {
-            tracing::debug!(%error, "cannot check whether one-off services have finished");
-        }
-        Ok(if self.is_watching {
-            Next::After(WHILE_WATCHING)
-        } else {
-            Next::OnTick
-        })
     }
 }

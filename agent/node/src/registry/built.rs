@@ -18,7 +18,7 @@ use swarmer_plan::registry::{
     is_build_tag, manifest_key, tag_key,
 };
 use swarmer_plan::spec::image_copy::repository_of_copy;
-use swarmer_runtime::task::{BoxError, Chain, Looper, Next, Round, RoundResult, Shutdown, clock};
+use swarmer_runtime::task::{BoxError, Chain, Looper, Next, Shutdown, clock};
 
 use super::images::Images;
 use super::retention::policy;
@@ -134,8 +134,6 @@ pub struct ExpiryLoop {
     grace: Duration,
     /// When the last pass ran, and the index of the newest change of a history at that time.
     last: Option<(Instant, u64)>,
-    started: Instant,
-    shortage: Shortage,
 }
 
 impl ExpiryLoop {
@@ -145,15 +143,34 @@ impl ExpiryLoop {
         grace: Duration,
         shutdown: &Shutdown,
     ) -> BoxFuture<'static, ()> {
-        let this = Self {
+        let mut this = Self {
             images,
             engine,
             grace,
             last: None,
-            started: clock::now(),
-            shortage: Shortage::default(),
         };
-        Box::pin(Looper::new("expiry of built images", TICK.min(grace), shutdown).run(this))
+        let started = clock::now();
+        let mut low_disk = Shortage::default();
+        let round = async move || {
+            let is_below = this.images.blobs.is_below(disk_limits::history_low);
+            let shortage = low_disk.duration(is_below, clock::now() - started);
+            let Some(leader) = this.images.peers.store().contact().leader else {
+                return Ok(Next::OnTick);
+            };
+            if shortage >= Some(LASTING_SHORTAGE.min(this.grace))
+                && let Err(error) = this.shorten_histories().await
+            {
+                tracing::warn!("cannot shorten the deploy histories: {}", Chain(&*error));
+            }
+            // The Swarm has a finding of its own if it cannot list its services.
+            if leader == this.images.peers.me()
+                && let Err(error) = this.expire().await
+            {
+                tracing::debug!("cannot remove expired images: {}", Chain(&*error));
+            }
+            Ok(Next::OnTick)
+        };
+        Box::pin(Looper::new("expiry of built images", TICK.min(grace), shutdown).repeat(round))
     }
 
     async fn expire(&mut self) -> Result<(), BoxError> {
@@ -235,29 +252,5 @@ impl ExpiryLoop {
             }
         }
         Ok(())
-    }
-}
-
-impl Round for ExpiryLoop {
-    async fn round(&mut self) -> RoundResult {
-        let is_below = self.images.blobs.is_below(disk_limits::history_low);
-        let shortage = self
-            .shortage
-            .duration(is_below, clock::now() - self.started);
-        let Some(leader) = self.images.peers.store().contact().leader else {
-            return Ok(Next::OnTick);
-        };
-        if shortage >= Some(LASTING_SHORTAGE.min(self.grace))
-            && let Err(error) = self.shorten_histories().await
-        {
-            tracing::warn!("cannot shorten the deploy histories: {}", Chain(&*error));
-        }
-        // The Swarm has a finding of its own if it cannot list its services.
-        if leader == self.images.peers.me()
-            && let Err(error) = self.expire().await
-        {
-            tracing::debug!("cannot remove expired images: {}", Chain(&*error));
-        }
-        Ok(Next::OnTick)
     }
 }

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use serde_json::Value;
 use swarmer_core::model::{NewEvent, Requester, Subject};
@@ -13,7 +13,7 @@ use swarmer_plan::registry::Unwanted;
 use swarmer_plan::spec::image::ImageRef;
 use swarmer_plan::spec::image_copy::{COPIES, original_of};
 use swarmer_plan::spec::views::{ServiceView, SpecView, spec_of};
-use swarmer_runtime::task::{Chain, Looper, Next, Round, RoundResult, Shutdown, clock};
+use swarmer_runtime::task::{Chain, Looper, Next, Shutdown, clock};
 
 use super::images::Images;
 use crate::deploys::{DeployError, Deploys};
@@ -29,9 +29,6 @@ pub struct ImageCopyLoop {
     deploys: Arc<Deploys>,
     /// By service ID.
     delays: BTreeMap<String, ReturnDelay>,
-    last_expiry: Instant,
-    /// Whether the cluster has had copies since this agent started. A service may name a copy that was deleted.
-    has_seen_copies: bool,
     activity: SwarmActivity,
 }
 
@@ -42,17 +39,45 @@ impl ImageCopyLoop {
         deploys: Arc<Deploys>,
         shutdown: Shutdown,
     ) {
-        let this = Self {
+        let mut this = Self {
             images,
             engine,
             deploys,
             delays: BTreeMap::new(),
-            last_expiry: clock::now(),
-            has_seen_copies: false,
             activity: SwarmActivity::default(),
         };
+        let mut last_expiry = clock::now();
+        // Whether the cluster has had copies since this agent started. A service may name a copy that was deleted.
+        let mut has_seen_copies = false;
+        let round = async move || {
+            let store = this.images.peers.store();
+            if store.contact().leader == Some(this.images.peers.me()) {
+                has_seen_copies |= !Copies::of(&store.state()).is_empty();
+                let is_due = clock::now() - last_expiry >= EXPIRE_EVERY;
+                // An engine that is not a working manager is reported elsewhere.
+                if (is_due || has_seen_copies && !this.activity.is_unchanged(&this.engine).await)
+                    && let Err(error) = Box::pin(this.repair(is_due)).await
+                {
+                    tracing::debug!(
+                        "cannot check whether services can pull their images: {}",
+                        Chain(&error)
+                    );
+                }
+                if is_due {
+                    last_expiry = clock::now();
+                    if let Err(error) = Box::pin(this.expire()).await {
+                        tracing::debug!(
+                            "cannot remove the expired copies of images: {}",
+                            Chain(&error)
+                        );
+                    }
+                }
+            }
+            tokio::time::sleep(this.engine.latency().rest()).await;
+            Ok(Next::OnTick)
+        };
         Looper::new("image copies", TICK, &shutdown)
-            .run_cancellable(this)
+            .repeat_cancellable(round)
             .await;
     }
 
@@ -155,38 +180,4 @@ fn repaired(spec: &Value) -> NewEvent {
         )
     };
     NewEvent::new(Subject::Service(name.to_owned()), what, seen)
-}
-
-impl Round for ImageCopyLoop {
-    fn rest(&self) -> Duration {
-        self.engine.latency().rest()
-    }
-
-    async fn round(&mut self) -> RoundResult {
-        let store = Arc::clone(self.images.peers.store());
-        if store.contact().leader != Some(self.images.peers.me()) {
-            return Ok(Next::OnTick);
-        }
-        self.has_seen_copies |= !Copies::of(&store.state()).is_empty();
-        let is_due = clock::now() - self.last_expiry >= EXPIRE_EVERY;
-        // An engine that is not a working manager is reported elsewhere.
-        if (is_due || self.has_seen_copies && !self.activity.is_unchanged(&self.engine).await)
-            && let Err(error) = Box::pin(self.repair(is_due)).await
-        {
-            tracing::debug!(
-                "cannot check whether services can pull their images: {}",
-                Chain(&error)
-            );
-        }
-        if is_due {
-            self.last_expiry = clock::now();
-            if let Err(error) = Box::pin(self.expire()).await {
-                tracing::debug!(
-                    "cannot remove the expired copies of images: {}",
-                    Chain(&error)
-                );
-            }
-        }
-        Ok(Next::OnTick)
-    }
 }

@@ -59,6 +59,6 @@ pub use image_copy_loop::ImageCopyLoop;
 pub use images::Images;
 pub(crate) use import::import_blobs;
 pub use peers::Peers;
-pub use rereading::RereadLoop;
-pub use retention::{PolicyLoop, RemoveError, policy, set_policy};
+pub use rereading::reread_images;
+pub use retention::{RemoveError, enforce_policy, policy, set_policy};
 pub use upkeep::UpkeepLoop;

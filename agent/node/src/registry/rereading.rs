@@ -5,9 +5,8 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::future::BoxFuture;
 use swarmer_plan::registry::Digest;
-use swarmer_runtime::task::{Looper, Next, Round, RoundResult, Shutdown};
+use swarmer_runtime::task::{Looper, Next, Retry, Shutdown};
 
 use super::blobs::{Blobs, Purpose, blocking};
 use super::images::Images;
@@ -21,70 +20,51 @@ const BETWEEN: Duration = Duration::from_secs(5);
 /// The pause between rounds keeps smaller reads below the [`RATE`].
 const SMALL_READ: usize = 64 * 1024;
 
-pub struct RereadLoop {
-    images: Images,
-    shutdown: Shutdown,
-    /// The blobs that this pass has yet to read.
-    unread: Vec<Digest>,
-}
-
-impl RereadLoop {
-    pub fn run(images: Images, shutdown: &Shutdown) -> BoxFuture<'static, ()> {
-        let this = Self {
-            images,
-            shutdown: shutdown.clone(),
-            unread: Vec::new(),
-        };
-        Box::pin(Looper::new("images-check", TICK, shutdown).run(this))
-    }
-
-    /// If this fails, [`super::UpkeepLoop`] goes on with it.
-    async fn replace(&self, digest: &Digest) {
-        let fetched = tokio::select! {
-            fetched = self.images.fetch(digest, Purpose::Request) => fetched,
-            () = self.shutdown.begun() => return,
-        };
-        match fetched {
-            Ok(()) => {
-                tracing::info!(%digest, "replaced a damaged image blob with an intact replica")
-            }
-            Err(error) => {
-                tracing::warn!(%digest, %error, "cannot get an intact replica of a damaged image blob yet")
-            }
-        }
-    }
-}
-
-impl Round for RereadLoop {
-    async fn round(&mut self) -> RoundResult {
-        let blobs = Arc::clone(&self.images.blobs);
-        let mut unread = std::mem::take(&mut self.unread);
-        let shutdown = self.shutdown.clone();
+pub async fn reread_images(images: Images, shutdown: Shutdown) {
+    let looper = Looper::new("rereading the images on this disk", TICK, &shutdown);
+    // The blobs that this pass has yet to read.
+    let mut unread = Vec::new();
+    let round = async move || {
+        let blobs = Arc::clone(&images.blobs);
+        let mut left = std::mem::take(&mut unread);
+        let stop = shutdown.clone();
         let read = blocking(move || {
-            if unread.is_empty() {
-                unread = blobs.list()?;
+            if left.is_empty() {
+                left = blobs.list()?;
             }
-            let damaged = find_damaged(&blobs, &mut unread, &shutdown)?;
-            Ok((unread, damaged))
+            let damaged = find_damaged(&blobs, &mut left, &stop)?;
+            Ok((left, damaged))
         });
-        match read.await {
-            Ok((unread, damaged)) => {
-                self.unread = unread;
-                if let Some(damaged) = damaged {
-                    self.replace(&damaged).await;
-                    if !self.unread.is_empty() {
-                        return Ok(Next::After(Duration::ZERO));
-                    }
-                }
-            }
-            Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
-            Err(error) => tracing::warn!(%error, "cannot read the images on this disk"),
+        let (left, damaged) = match read.await {
+            Err(error) if error.kind() == io::ErrorKind::Interrupted => return Ok(Next::OnTick),
+            read => read?,
+        };
+        unread = left;
+        if let Some(damaged) = &damaged {
+            replace(&images, damaged, &shutdown).await;
         }
-        Ok(if self.unread.is_empty() {
-            Next::OnTick
-        } else {
-            Next::After(BETWEEN)
+        Ok(match damaged {
+            _ if unread.is_empty() => Next::OnTick,
+            Some(_) => Next::After(Duration::ZERO),
+            None => Next::After(BETWEEN),
         })
+    };
+    looper.retrying(Retry::OnTick).repeat(round).await;
+}
+
+/// If this fails, [`super::UpkeepLoop`] goes on with it.
+async fn replace(images: &Images, digest: &Digest, shutdown: &Shutdown) {
+    let fetched = tokio::select! {
+        fetched = images.fetch(digest, Purpose::Request) => fetched,
+        () = shutdown.begun() => return,
+    };
+    match fetched {
+        Ok(()) => {
+            tracing::info!(%digest, "replaced a damaged image blob with an intact replica")
+        }
+        Err(error) => {
+            tracing::warn!(%digest, %error, "cannot get an intact replica of a damaged image blob yet")
+        }
     }
 }
 

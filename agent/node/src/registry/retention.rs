@@ -5,7 +5,6 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::future::BoxFuture;
 use swarmer_cluster::store::{Store, StoreError};
 use swarmer_core::model::{NewEvent, Op, REGISTRY_SERVICE, Requester, Subject};
 use swarmer_plan::deploys::histories;
@@ -14,7 +13,7 @@ use swarmer_plan::registry::{
     under_short_names, unwanted,
 };
 use swarmer_plan::spec::image_copy::is_copy_repository;
-use swarmer_runtime::task::{Looper, Next, Round, RoundResult, Shutdown, clock};
+use swarmer_runtime::task::{Looper, Next, Retry, RoundResult, Shutdown, clock};
 
 use super::deletion::RemovalPlan;
 use super::images::Images;
@@ -222,50 +221,30 @@ pub async fn set_policy(store: &Store, rules: &[Retention]) -> Result<(), StoreE
 }
 
 /// Carries out the policy while this server leads the cluster.
-pub struct PolicyLoop {
-    images: Images,
-    engine: Option<Arc<LocalEngine>>,
+pub async fn enforce_policy(images: Images, engine: Option<Arc<LocalEngine>>, shutdown: Shutdown) {
+    Looper::new("image retention policy", TICK, &shutdown)
+        .retrying(Retry::OnTick)
+        .repeat(async move || apply_policy(&images, engine.as_deref()).await)
+        .await;
 }
 
-impl PolicyLoop {
-    pub fn run(
-        images: Images,
-        engine: Option<Arc<LocalEngine>>,
-        shutdown: &Shutdown,
-    ) -> BoxFuture<'static, ()> {
-        let this = Self { images, engine };
-        Box::pin(Looper::new("images-policy", TICK, shutdown).run(this))
+async fn apply_policy(images: &Images, engine: Option<&LocalEngine>) -> RoundResult {
+    let store = images.peers.store();
+    let rules = policy(store);
+    if rules.is_empty() || store.contact().leader != Some(images.peers.me()) {
+        return Ok(Next::OnTick);
     }
-
-    async fn apply(&self, rules: &[Retention]) -> Result<(), RemoveError> {
-        let images = &self.images;
-        let plan = images
-            .plan_prune(rules, self.engine.as_deref(), None)
-            .await?;
-        let seen = "the images were deleted by the cluster's retention policy";
-        let (step, result) = images
-            .remove(&plan, Duration::MAX, Requester::Agent, seen)
-            .await;
-        if !step.removed.is_empty() {
-            tracing::info!(
-                images = step.removed.len(),
-                "removed images according to the retention policy"
-            );
-        }
-        Ok(result?)
+    let plan = images.plan_prune(&rules, engine, None).await?;
+    let seen = "the images were deleted by the cluster's retention policy";
+    let (step, result) = images
+        .remove(&plan, Duration::MAX, Requester::Agent, seen)
+        .await;
+    if !step.removed.is_empty() {
+        tracing::info!(
+            images = step.removed.len(),
+            "removed images according to the retention policy"
+        );
     }
-}
-
-impl Round for PolicyLoop {
-    async fn round(&mut self) -> RoundResult {
-        let store = Arc::clone(self.images.peers.store());
-        let rules = policy(&store);
-        if rules.is_empty() || store.contact().leader != Some(self.images.peers.me()) {
-            return Ok(Next::OnTick);
-        }
-        if let Err(error) = self.apply(&rules).await {
-            tracing::warn!(%error, "cannot apply the image retention policy");
-        }
-        Ok(Next::OnTick)
-    }
+    result?;
+    Ok(Next::OnTick)
 }

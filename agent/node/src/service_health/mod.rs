@@ -12,7 +12,7 @@ use swarmer_core::model::NodeId;
 use swarmer_plan::facts;
 use swarmer_plan::health::SWARM_EXITS;
 use swarmer_plan::swarm::NODES;
-use swarmer_runtime::task::{Looper, Next, Round, RoundResult, Shutdown};
+use swarmer_runtime::task::{Looper, Next, Shutdown};
 
 use crate::deploys::{DeployError, Deploys};
 use crate::docker::LocalEngine;
@@ -35,9 +35,18 @@ pub(crate) struct FailureReporter {
 }
 
 impl FailureReporter {
-    pub(crate) async fn run(self, shutdown: Shutdown) {
+    pub(crate) async fn run(mut self, shutdown: Shutdown) {
+        let round = async move || {
+            // An engine that does not answer, and a lost quorum, are reported elsewhere.
+            if let Err(error) = Box::pin(self.review()).await {
+                self.settled = None;
+                tracing::debug!(%error, "cannot review the services that have failed");
+            }
+            tokio::time::sleep(self.engine.latency().rest()).await;
+            Ok(Next::OnTick)
+        };
         Looper::new("failed services", TICK, &shutdown)
-            .run_cancellable(self)
+            .repeat_cancellable(round)
             .await;
     }
 
@@ -74,20 +83,5 @@ impl FailureReporter {
         let crowded = problems.crowded.clone();
         self.report.set(SWARM_EXITS, failed);
         self.report.set(facts::SWARM_CROWDED, crowded);
-    }
-}
-
-impl Round for FailureReporter {
-    fn rest(&self) -> Duration {
-        self.engine.latency().rest()
-    }
-
-    async fn round(&mut self) -> RoundResult {
-        // An engine that does not answer, and a lost quorum, are reported elsewhere.
-        if let Err(error) = Box::pin(self.review()).await {
-            self.settled = None;
-            tracing::debug!(%error, "cannot review the services that have failed");
-        }
-        Ok(Next::OnTick)
     }
 }

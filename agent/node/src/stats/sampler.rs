@@ -10,7 +10,7 @@ use swarmer_plan::proxy::Task;
 use swarmer_plan::spec::one_off::without_run;
 use swarmer_plan::stats::{Frame, NodeUsage, SAMPLE_INTERVAL, Usage};
 use swarmer_runtime::disk;
-use swarmer_runtime::task::{Looper, Next, RepeatedLog, Round, RoundResult, Shutdown, clock};
+use swarmer_runtime::task::{Looper, Next, RepeatedLog, Shutdown, clock};
 use tokio::sync::watch;
 
 use super::Rings;
@@ -28,12 +28,6 @@ pub(crate) struct Sampler {
     pub(crate) directories: Vec<PathBuf>,
     /// `None` once Docker's data directory is among the `directories`, and on a node without an engine.
     pub(crate) engine: Option<Arc<LocalEngine>>,
-}
-
-struct Running {
-    sampler: Sampler,
-    counters: Counters,
-    errors: RepeatedLog,
 }
 
 /// The kernel's counters at the last sample.
@@ -142,17 +136,47 @@ impl Counters {
 }
 
 impl Sampler {
-    pub(crate) async fn run(self, shutdown: Shutdown) {
+    pub(crate) async fn run(mut self, shutdown: Shutdown) {
         let rings = Arc::clone(&self.rings);
         let proxy = Arc::clone(&self.proxy);
-        let running = Running {
-            sampler: self,
-            counters: Counters::default(),
-            errors: RepeatedLog::default(),
-        };
+        let mut previous = Counters::default();
+        let mut errors = RepeatedLog::default();
         let longest_pause = Duration::from_secs(3 * SAMPLE_INTERVAL);
+        // A round runs at the end of each interval.
+        let round = async move || {
+            let rings = Arc::clone(&self.rings);
+            let tasks = self.tasks.borrow().clone();
+            let directories = self.directories.clone();
+            let mut counters = std::mem::take(&mut previous);
+            let requests = requests(&self.proxy);
+            let start = clock::unix_millis().saturating_sub(INTERVAL_MILLIS / 2) / 1000;
+            let sample = move || {
+                let usage = counters
+                    .measure(&tasks.unwrap_or_default(), &directories)
+                    .map(|frame| Frame { start, ..frame });
+
+                let stored = usage
+                    .into_iter()
+                    .chain(requests)
+                    .try_for_each(|frame| rings.add(&frame));
+                (counters, stored)
+            };
+            if let Ok((counters, stored)) = tokio::task::spawn_blocking(sample).await {
+                previous = counters;
+                if let Err(error) = stored
+                    && errors.is_due(&error.to_string())
+                {
+                    tracing::warn!(%error, "cannot store this node's samples, so its graphs have a gap");
+                }
+            }
+            self.find_docker_root().await;
+            // The extra millisecond keeps the next round from running just before the end of its interval.
+            Ok(Next::After(Duration::from_millis(
+                INTERVAL_MILLIS + 1 - clock::unix_millis() % INTERVAL_MILLIS,
+            )))
+        };
         Looper::new("samples", longest_pause, &shutdown)
-            .run(running)
+            .repeat(round)
             .await;
         // The proxy does not send these requests again.
         let _ = requests(&proxy)
@@ -174,49 +198,6 @@ impl Sampler {
             self.directories.push(root);
             self.engine = None;
         }
-    }
-}
-
-impl Round for Running {
-    /// Runs at the end of each interval.
-    async fn round(&mut self) -> RoundResult {
-        let Sampler {
-            rings,
-            tasks,
-            proxy,
-            directories,
-            ..
-        } = &self.sampler;
-        let rings = Arc::clone(rings);
-        let tasks = tasks.borrow().clone();
-        let directories = directories.clone();
-        let mut counters = std::mem::take(&mut self.counters);
-        let requests = requests(proxy);
-        let start = clock::unix_millis().saturating_sub(INTERVAL_MILLIS / 2) / 1000;
-        let sample = move || {
-            let usage = counters
-                .measure(&tasks.unwrap_or_default(), &directories)
-                .map(|frame| Frame { start, ..frame });
-
-            let stored = usage
-                .into_iter()
-                .chain(requests)
-                .try_for_each(|frame| rings.add(&frame));
-            (counters, stored)
-        };
-        if let Ok((counters, stored)) = tokio::task::spawn_blocking(sample).await {
-            self.counters = counters;
-            if let Err(error) = stored
-                && self.errors.is_due(&error.to_string())
-            {
-                tracing::warn!(%error, "cannot store this node's samples, so its graphs have a gap");
-            }
-        }
-        self.sampler.find_docker_root().await;
-        // The extra millisecond keeps the next round from running just before the end of its interval.
-        Ok(Next::After(Duration::from_millis(
-            INTERVAL_MILLIS + 1 - clock::unix_millis() % INTERVAL_MILLIS,
-        )))
     }
 }
 

@@ -38,7 +38,7 @@ pub use join_info::{
     swarm_node_named,
 };
 pub use networks::{networks, report_hidden};
-pub(crate) use node_settings::NodeSettingsLoop;
+pub(crate) use node_settings::keep_node_settings;
 pub use report::WorkError;
 use revive::Silence;
 pub use revive::{AdoptError, adopt};

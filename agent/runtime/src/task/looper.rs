@@ -125,6 +125,23 @@ impl Looper {
         }
     }
 
+    /// Like [`run`](Self::run), for a loop that only the tick wakes.
+    pub async fn repeat(mut self, mut round: impl AsyncFnMut() -> RoundResult) {
+        while !self.shutdown.is_begun() {
+            let pause = self.pause_after(round().await);
+            let _ = tokio::time::timeout(pause, self.shutdown.begun()).await;
+        }
+    }
+
+    /// Like [`run_cancellable`](Self::run_cancellable), for a loop that only the tick wakes.
+    pub async fn repeat_cancellable(self, round: impl AsyncFnMut() -> RoundResult) {
+        let shutdown = self.shutdown.clone();
+        tokio::select! {
+            () = Box::pin(self.repeat(round)) => {}
+            () = shutdown.begun() => {}
+        }
+    }
+
     /// Logs a failure or a recovery, and returns the time until the next round.
     fn pause_after(&mut self, outcome: RoundResult) -> Duration {
         let tick = clock::on_beat(self.tick);
@@ -330,6 +347,26 @@ mod tests {
         looper.pause_after(Ok(Next::OnTick));
         assert!(looper.log.is_due("no"));
         assert!(looper.pause_after(Err("no".into())) <= SOON);
+    }
+
+    #[tokio::test]
+    async fn a_closure_is_repeated_until_the_shutdown_cancels_it() {
+        let shutdown = Shutdown::new();
+        let mut rounds = 0;
+        let round = async || {
+            rounds += 1;
+            match rounds {
+                1 => Err("no".into()),
+                2 => Ok(Next::OnTick),
+                _ => {
+                    shutdown.begin();
+                    std::future::pending().await
+                }
+            }
+        };
+        let looper = Looper::new("test", SOON, &shutdown).retrying(Retry::OnTick);
+        soon(looper.repeat_cancellable(round)).await;
+        assert_eq!(rounds, 3);
     }
 
     /// A loop that is always woken, with its number of rounds. It has urgent work after the third, and

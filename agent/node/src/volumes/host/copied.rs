@@ -8,7 +8,7 @@ use std::time::Duration;
 use swarmer_cluster::store::report::Report;
 use swarmer_copier::size_and_newest_write;
 use swarmer_plan::volumes::{COPIED_VOLUMES, CopiedDirectory};
-use swarmer_runtime::task::{Chain, Looper, Next, Round, RoundResult, Shutdown, clock};
+use swarmer_runtime::task::{Chain, Looper, Next, Shutdown, clock};
 
 use super::volume_dir::VolumeDir;
 use super::{Host, blocking};
@@ -18,10 +18,33 @@ const TICK: Duration = Duration::from_secs(5);
 /// Reading the copies may take a tenth of the time at most.
 const REST_FACTOR: u32 = 10;
 
-pub(crate) struct CopyReporter {
-    host: Arc<Host>,
-    report: Arc<Report>,
-    copies: BTreeMap<String, CopiedDirectory>,
+pub(crate) async fn report_copies(host: Arc<Host>, report: Arc<Report>, shutdown: Shutdown) {
+    let mut has_copies = false;
+    let round = async move || {
+        let begun = clock::now();
+        // A new copy is reported before it is read, which can take minutes.
+        let reads_files = has_copies;
+        match find_on(&host, reads_files).await {
+            Ok(copies) => {
+                has_copies = !copies.is_empty();
+                report.set(COPIED_VOLUMES, copies);
+            }
+            Err(error) => tracing::debug!("cannot look for copied volumes: {}", Chain(&error)),
+        }
+        if has_copies && !reads_files {
+            return Ok(Next::After(Duration::ZERO));
+        }
+        tokio::time::sleep((clock::now() - begun) * REST_FACTOR).await;
+        Ok(Next::OnTick)
+    };
+    Looper::new("copied volumes", TICK, &shutdown)
+        .repeat_cancellable(round)
+        .await;
+}
+
+async fn find_on(host: &Host, reads_files: bool) -> Result<BTreeMap<String, CopiedDirectory>> {
+    let root = host.root().await?;
+    blocking(move || Ok(find(&root, reads_files))).await
 }
 
 /// Without `reads_files`, the copies have no size and no newest write yet.
@@ -50,40 +73,4 @@ fn find(root: &Path, reads_files: bool) -> BTreeMap<String, CopiedDirectory> {
         copies.insert(directory.volume, copy);
     }
     copies
-}
-
-impl CopyReporter {
-    pub(crate) async fn run(host: Arc<Host>, report: Arc<Report>, shutdown: Shutdown) {
-        let this = Self {
-            host,
-            report,
-            copies: BTreeMap::new(),
-        };
-        Looper::new("copied volumes", TICK, &shutdown)
-            .run_cancellable(this)
-            .await;
-    }
-
-    async fn update(&mut self, reads_files: bool) -> Result {
-        let root = self.host.root().await?;
-        self.copies = blocking(move || Ok(find(&root, reads_files))).await?;
-        self.report.set(COPIED_VOLUMES, self.copies.clone());
-        Ok(())
-    }
-}
-
-impl Round for CopyReporter {
-    async fn round(&mut self) -> RoundResult {
-        let begun = clock::now();
-        // A new copy is reported before it is read, which can take minutes.
-        let reads_files = !self.copies.is_empty();
-        if let Err(error) = self.update(reads_files).await {
-            tracing::debug!("cannot look for copied volumes: {}", Chain(&error));
-        }
-        if !reads_files && !self.copies.is_empty() {
-            return Ok(Next::After(Duration::ZERO));
-        }
-        tokio::time::sleep((clock::now() - begun) * REST_FACTOR).await;
-        Ok(Next::OnTick)
-    }
 }

@@ -35,7 +35,7 @@ use swarmer_plan::spec::pins::is_name;
 use swarmer_plan::volumes::{Holdings, Owner, VOLUMES};
 use swarmer_runtime::disk::DataDir;
 use swarmer_runtime::pki::random;
-use swarmer_runtime::task::{Chain, Looper, Next, Round, RoundResult, Shutdown, clock};
+use swarmer_runtime::task::{Chain, Looper, Next, Shutdown, clock};
 use task_guard::TaskGuard;
 use tokio::sync::Notify;
 use volume_dir::VolumeDir;
@@ -99,18 +99,39 @@ impl Host {
     /// Cleans up after jobs, deletes expired directories, and watches containers after a pause. When the agent
     /// stops, this ends all pauses before it returns.
     pub(crate) async fn keep_up(self: Arc<Self>, shutdown: Shutdown) {
-        let upkeep = Upkeep {
-            host: Arc::clone(&self),
-            has_found_containers: false,
-        };
         let health = Looper::new("health of resumed containers", UPKEEP, &shutdown);
         // A round may wait for an engine that has no quorum.
         tokio::select! {
-            () = Looper::new("volume directories", UPKEEP, &shutdown).run(upkeep) => {}
+            () = Arc::clone(&self).tidy_directories(&shutdown) => {}
             () = health.run(&self.pauses.health) => {}
             () = shutdown.begun() => {}
         }
         self.pauses.end_all().await;
+    }
+
+    async fn tidy_directories(self: Arc<Self>, shutdown: &Shutdown) {
+        let mut has_found_containers = false;
+        let round = async move || {
+            // Another check reports an engine that does not respond.
+            let Ok(root) = self.root().await else {
+                return Ok(Next::After(UPKEEP_RETRY));
+            };
+            let directories = VolumeDir::all(&root);
+            let mut next = Next::OnTick;
+            for directory in &directories {
+                if !self.tidy(directory).await {
+                    next = Next::After(UPKEEP_RETRY);
+                }
+            }
+            if !has_found_containers {
+                self.resume_replication(&root, &directories);
+                has_found_containers = self.watch_containers(&directories).await.is_ok();
+            }
+            Ok(next)
+        };
+        Looper::new("volume directories", UPKEEP, shutdown)
+            .repeat(round)
+            .await;
     }
 
     /// Stops tasks that start on the wrong directory, and protects the right directories from pruning.
@@ -244,32 +265,6 @@ impl Host {
             }
         }
         Ok(())
-    }
-}
-
-struct Upkeep {
-    host: Arc<Host>,
-    has_found_containers: bool,
-}
-
-impl Round for Upkeep {
-    async fn round(&mut self) -> RoundResult {
-        // Another check reports an engine that does not respond.
-        let Ok(root) = self.host.root().await else {
-            return Ok(Next::After(UPKEEP_RETRY));
-        };
-        let directories = VolumeDir::all(&root);
-        let mut next = Next::OnTick;
-        for directory in &directories {
-            if !self.host.tidy(directory).await {
-                next = Next::After(UPKEEP_RETRY);
-            }
-        }
-        if !self.has_found_containers {
-            self.host.resume_replication(&root, &directories);
-            self.has_found_containers = self.host.watch_containers(&directories).await.is_ok();
-        }
-        Ok(next)
     }
 }
 
