@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use serde_json::Value;
 use swarmer_plan::spec::json::items;
 use swarmer_plan::spec::labels::CACHE_LABEL;
-use swarmer_plan::spec::node::NodeView;
+use swarmer_plan::spec::placement::meets;
 use swarmer_plan::spec::views::{
     ListedContainerView, MountPointView, MountView, SpecView, VolumeView,
 };
@@ -40,46 +40,24 @@ pub(super) fn local(listed: &Value, running: &Value) -> Vec<LocalVolume> {
             *user = container.find_label(SERVICE).unwrap_or(user);
         }
     }
-    let all = items(listed).map(VolumeView);
-    let named = all.filter(|volume| volume.is_plain() && !is_anonymous(volume.name()));
-    let volumes = named.map(|volume| LocalVolume {
-        name: volume.name().to_owned(),
-        directory: volume.mountpoint().into(),
-        used_by: users.get(volume.name()).map(|user| (*user).to_owned()),
-        is_cache: volume.label(CACHE_LABEL) == "true",
-    });
-    volumes.collect()
+    items(listed)
+        .map(VolumeView)
+        .filter(|volume| volume.is_plain() && !is_anonymous(volume.name()))
+        .map(|volume| LocalVolume {
+            name: volume.name().to_owned(),
+            directory: volume.mountpoint().into(),
+            used_by: users.get(volume.name()).map(|user| (*user).to_owned()),
+            is_cache: volume.label(CACHE_LABEL) == "true",
+        })
+        .collect()
 }
 
 /// The name of a service of one task that needs a volume, and how many nodes may run it.
 pub(super) fn single(spec: SpecView, nodes: &[Value]) -> Option<(String, usize)> {
     let is_named_volume = |mount: MountView| mount.is_volume() && !mount.source().is_empty();
     let is_single = spec.replicas() == Some(1) && spec.mounts().any(is_named_volume);
-    let fits = |node: &&Value| spec.constraints().all(|text| meets(NodeView(node), text));
+    let fits = |node: &&Value| spec.constraints().all(|text| meets(node, text));
     is_single.then(|| (spec.name().to_owned(), nodes.iter().filter(fits).count()))
-}
-
-/// Whether a node meets a constraint such as `node.labels.disk == fast`, considering only the ID, host
-/// name, role, architecture and labels. Other constraints count as met.
-fn meets(node: NodeView, constraint: &str) -> bool {
-    let (equal, parts) = match constraint.split_once("==") {
-        Some(parts) => (true, Some(parts)),
-        None => (false, constraint.split_once("!=")),
-    };
-    let Some((key, value)) = parts else {
-        return true;
-    };
-    let found = match key.trim() {
-        "node.id" => node.id(),
-        "node.hostname" => node.hostname(),
-        "node.platform.arch" => node.architecture(),
-        "node.role" => node.role_name(),
-        key => match key.strip_prefix("node.labels.") {
-            Some(label) => node.label(label),
-            None => return true,
-        },
-    };
-    found.eq_ignore_ascii_case(value.trim()) == equal
 }
 
 #[cfg(test)]
@@ -123,16 +101,20 @@ mod tests {
 
     #[test]
     fn constraints_say_how_many_nodes_may_run_a_service() {
-        let node = |name: &str, role: &str, disk: &str| {
+        let node = |name: &str, role: &str, disk: &str, address: &str| {
             json!({
-                "ID": format!("id-{name}"), "Description": { "Hostname": name },
+                "ID": format!("id-{name}"), "Status": { "Addr": address },
+                "Description": {
+                    "Hostname": name, "Platform": { "OS": "linux" },
+                    "Engine": { "Labels": { "storage": disk } },
+                },
                 "Spec": { "Role": role, "Labels": { "disk": disk } },
             })
         };
         let nodes = json!([
-            node("s1", "manager", "slow"),
-            node("w1", "worker", "slow"),
-            node("w2", "worker", "fast"),
+            node("s1", "manager", "slow", "10.0.0.1"),
+            node("w1", "worker", "slow", "10.0.1.1"),
+            node("w2", "worker", "fast", "10.0.2.1"),
         ]);
         let nodes: Vec<Value> = serde_json::from_value(nodes).unwrap();
         let service = |replicas: u64, mount: &str, constraints: &[&str]| {
@@ -153,6 +135,10 @@ mod tests {
             (&["node.role==worker", "node.labels.disk==fast"], 1),
             (&["node.labels.zone==a"], 0),
             (&["node.platform.os==linux"], 3),
+            (&["node.platform.os==windows"], 0),
+            (&["engine.labels.storage==fast"], 1),
+            (&["node.ip==10.0.1.1"], 1),
+            (&["node.ip!=10.0.2.0/24"], 2),
         ] {
             assert_eq!(service(1, "volume", constraints), Some(expected));
         }

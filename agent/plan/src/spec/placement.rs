@@ -24,7 +24,7 @@ pub fn unmet(spec: &Value, nodes: &Value) -> Option<String> {
 }
 
 /// What this program does not know may be met.
-pub(crate) fn meets(node: &Value, constraint: &str) -> bool {
+pub fn meets(node: &Value, constraint: &str) -> bool {
     let (is_equal, parts) = match constraint.split_once("!=") {
         Some(parts) => (false, Some(parts)),
         None => (true, constraint.split_once("==")),
