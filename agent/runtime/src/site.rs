@@ -1,6 +1,7 @@
 //! Reads site settings, with the certificate files that they name.
 
 use std::io;
+use std::net::Ipv4Addr;
 use std::path::Path;
 
 use pem::{EncodeConfig, LineEnding, Pem};
@@ -33,6 +34,11 @@ pub fn of_this_host() -> Result<SiteSettings, ConfigErrors> {
             Err(ConfigErrors::of_file(SiteSettings::PATH, None, problem))
         }
     }
+}
+
+/// The floating IP address in this host's settings. Invalid settings have none.
+pub fn floating_address() -> Option<Ipv4Addr> {
+    of_this_host().ok()?.floating_ip
 }
 
 /// The certificates in PEM text, or in a PEM or DER file that `document` names. Keys and comments are left out.

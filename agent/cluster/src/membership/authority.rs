@@ -23,7 +23,7 @@ use swarmer_plan::membership::returning::Readmission;
 use swarmer_runtime::pki::{
     Ca, Csr, DataKey, JoinKey, Lifetime, PkiError, ProofKey, Subject, Token, open, proof, random,
 };
-use swarmer_runtime::site::of_this_host;
+use swarmer_runtime::site::floating_address;
 use swarmer_runtime::task::{self, clock};
 
 use super::join_server::{Host, Joiner};
@@ -357,7 +357,7 @@ pub fn sign_with(
 
 /// The floating IP address of this host's site. Each server may come to hold it, so their certificates name it.
 pub fn floating_ip() -> Option<IpAddr> {
-    Some(of_this_host().ok()?.floating_ip?.into())
+    floating_address().map(IpAddr::V4)
 }
 
 /// Signs this server's own certificate with its copy of the CA (T5).

@@ -7,7 +7,7 @@ use socket2::SockRef;
 use swarmer_cluster::local_node::LocalNode;
 use swarmer_core::config::Config;
 use swarmer_core::model::Role;
-use swarmer_runtime::site::of_this_host;
+use swarmer_runtime::site::floating_address;
 use swarmer_runtime::task::ListenerSet;
 use tokio::net::{TcpListener, TcpSocket};
 
@@ -44,8 +44,7 @@ pub(super) async fn bind(
     };
     let address = node.address;
     let ports = node.ports;
-    let floating = of_this_host().ok().and_then(|site| site.floating_ip);
-    let floating = floating.filter(|_| node.role == Role::Server);
+    let floating = floating_address().filter(|_| node.role == Role::Server);
     // The CLI and CI reach these ports through the floating address too.
     let listen_for_clients = async |what: &'static str, port: u16| {
         let mut listeners = vec![listen(what, address, port).await?];

@@ -18,7 +18,7 @@ use swarmer_http::server::listeners::{self, Holder, Tls};
 use swarmer_plan::facts;
 use swarmer_plan::site::SITE_REPORT;
 use swarmer_runtime::pki::{FrontCertificate, tls};
-use swarmer_runtime::site::of_this_host;
+use swarmer_runtime::site::floating_address;
 use swarmer_runtime::task::ListenerSet;
 use tokio::sync::watch;
 
@@ -306,7 +306,7 @@ fn serve_zone(agent: &Agent) {
 }
 
 fn watch_floating_ip(agent: &Agent) {
-    let Some(address) = of_this_host().ok().and_then(|site| site.floating_ip) else {
+    let Some(address) = floating_address() else {
         return;
     };
     let watcher = FloatingIp {

@@ -20,7 +20,7 @@ use swarmer_plan::stacks::rollback::irreversible;
 use swarmer_plan::stacks::stack_changes::{Act, StackPlan, StackProblem};
 use swarmer_plan::volumes::{HOST_DIRECTORIES, HostHolds, PINS, StackPins, VOLUMES};
 use swarmer_plan::{image_copies, jobs};
-use swarmer_runtime::site::of_this_host;
+use swarmer_runtime::site::floating_address;
 use swarmer_runtime::task::clock;
 
 use super::{Content, DeployError, Deploys};
@@ -84,7 +84,7 @@ impl Deploys {
         plan.problems.extend(job_problems);
         plan.problems.extend(access_problems);
         plan.problems.extend(left_behind);
-        if let Some(address) = of_this_host().ok().and_then(|site| site.floating_ip) {
+        if let Some(address) = floating_address() {
             let warnings = closed_ports(address, stack, &plan);
             plan.problems.extend(warnings);
         }
