@@ -5,7 +5,7 @@
 
 use std::cell::Cell;
 use std::collections::{BTreeSet, HashMap};
-use std::fs::{self, File};
+use std::fs::{self, File, TryLockError};
 use std::io::{self, Read as _};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -14,7 +14,6 @@ use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
 use parking_lot::Mutex;
-use rustix::fs::{FlockOperation, flock};
 use swarmer_plan::disk_limits;
 use swarmer_plan::registry::{Algorithm, Digest};
 use swarmer_runtime::disk::{Space, space};
@@ -76,14 +75,11 @@ impl Blobs {
     pub(super) fn open(root: &Path) -> io::Result<Self> {
         fs::create_dir_all(root)?;
         let only = File::create(root.join(LOCK))?;
-        flock(&only, FlockOperation::NonBlockingLockExclusive).map_err(|error| {
-            let why = "another server already uses this image directory: give each server its own";
-            let shared = error == rustix::io::Errno::WOULDBLOCK;
-            if shared {
-                io::Error::other(why)
-            } else {
-                error.into()
-            }
+        only.try_lock().map_err(|error| match error {
+            TryLockError::WouldBlock => io::Error::other(
+                "another server already uses this image directory: give each server its own",
+            ),
+            TryLockError::Error(error) => error,
         })?;
         for algorithm in Algorithm::ALL {
             let directory = root.join(BLOBS).join(algorithm.as_str());

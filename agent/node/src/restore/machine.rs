@@ -5,7 +5,6 @@ use std::net::{IpAddr, SocketAddr, UdpSocket};
 use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
 
-use rustix::fs::{FlockOperation, flock};
 use swarmer_api::credentials::{CREDENTIALS, RESTORING};
 use swarmer_core::config::{AdminNetwork, Config};
 use swarmer_core::model::{Role, any_address_for, size};
@@ -53,7 +52,7 @@ impl WorkDirectory {
         disk::make_directory(data_dir)?;
         disk::make_directory(&path)?;
         let lock = File::open(&path).map_err(cannot("open", &path))?;
-        flock(&lock, FlockOperation::NonBlockingLockExclusive).map_err(|_| {
+        lock.try_lock().map_err(|_| {
             refused("another `swarmer restore` is running on this machine: wait until it has ended")
         })?;
         // The restic process of a killed run may still be writing, so each run has its own subdirectory.

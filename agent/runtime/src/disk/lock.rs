@@ -1,12 +1,9 @@
 //! The lock that lets one agent use a data directory.
 
-use std::fs::{File, OpenOptions};
+use std::fs::{File, OpenOptions, TryLockError};
 use std::io::{Read as _, Seek as _, Write as _};
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::Path;
-
-use rustix::fs::{FlockOperation, flock};
-use rustix::io::Errno;
 
 use super::error::DiskError;
 
@@ -29,9 +26,9 @@ pub(super) fn take(directory: &Path) -> Result<Lock, DiskError> {
         .mode(0o600)
         .open(&path)
         .map_err(DiskError::io("open", &path))?;
-    match flock(&file, FlockOperation::NonBlockingLockExclusive) {
+    match file.try_lock() {
         Ok(()) => {}
-        Err(Errno::WOULDBLOCK) => {
+        Err(TryLockError::WouldBlock) => {
             let mut text = String::new();
             // The pid is only for the error's text.
             let _ = file.take(32).read_to_string(&mut text);
@@ -40,7 +37,7 @@ pub(super) fn take(directory: &Path) -> Result<Lock, DiskError> {
                 holder: text.trim().parse().ok(),
             });
         }
-        Err(error) => return Err(DiskError::io("lock", &path)(error.into())),
+        Err(TryLockError::Error(error)) => return Err(DiskError::io("lock", &path)(error)),
     }
     // The lock works without the pid, so the agent also starts on a full disk.
     let _ = file
