@@ -115,7 +115,7 @@ impl LossesLoop {
         let mut result = Ok(());
         for volume in volumes {
             images.remove_restic_locks(volume, recovered_at).await?;
-            match Box::pin(self.restic.check_after_loss(images, volume)).await {
+            match self.restic.check_after_loss(images, volume).await {
                 Ok(()) => {
                     self.change(|progress| _ = progress.unchecked.remove(volume))
                         .await?

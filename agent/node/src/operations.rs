@@ -20,7 +20,7 @@ const TICK: Duration = Duration::from_secs(5);
 pub(crate) async fn clean_up_runs(store: Arc<Store>, engine: Arc<LocalEngine>, shutdown: Shutdown) {
     let round = async move || {
         // An engine that is not a working manager is reported elsewhere.
-        if let Err(error) = Box::pin(remove_abandoned(&store, &engine)).await {
+        if let Err(error) = remove_abandoned(&store, &engine).await {
             tracing::debug!(%error, "cannot clean up the services of `swarmer run`");
         }
         tokio::time::sleep(engine.latency().rest()).await;

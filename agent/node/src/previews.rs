@@ -68,7 +68,7 @@ impl Purge<'_> {
             let is_shared = other_declarer(&state, stack, &volume).is_some()
                 || services.iter().any(|service| service.uses(&volume));
             if created.contains(&volume) && !is_shared {
-                report.push(Box::pin(self.delete_volume(stack, &volume)).await?);
+                report.push(self.delete_volume(stack, &volume).await?);
             } else {
                 report.push(format!(
                     "Volume {volume} is kept, because it does not belong to this preview alone."
@@ -98,10 +98,10 @@ impl Purge<'_> {
             why: Chain(&error).to_string(),
         };
         let mut places = Vec::new();
-        Box::pin(discard::discard(self.store, self.engine, name, &mut places))
+        discard::discard(self.store, self.engine, name, &mut places)
             .await
             .map_err(failed)?;
-        Box::pin(discard::delete(self.store, self.engine, name))
+        discard::delete(self.store, self.engine, name)
             .await
             .map_err(failed)?;
         let mut pins = pinning::read(self.store).await?;

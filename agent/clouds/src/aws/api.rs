@@ -140,7 +140,7 @@ impl Api {
         let given = inner.given_ec2.as_deref();
         let given = given.filter(|_| call.service == Service::Ec2);
         let service = ServiceEndpoint::of(call, region, given, &env.variables)?;
-        let credential = Box::pin(inner.cache.take(call.action, region, env)).await?;
+        let credential = inner.cache.take(call.action, region, env).await?;
         let signer = RequestSigner::new(call.service.name(), region);
         let request = sign(service.request(request, body)?, &credential, &signer).await;
         let request = request.map_err(|_| ProviderError::Credentials {

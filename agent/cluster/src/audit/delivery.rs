@@ -81,8 +81,8 @@ impl Delivery {
 
     pub async fn run(mut self, shutdown: Shutdown) {
         let looper = Looper::new("audit log", SUMMARY_INTERVAL, &shutdown);
-        Box::pin(looper.run_cancellable(self.clone())).await;
-        let _ = timeout(STOP_TIMEOUT, Box::pin(self.deliver(true))).await;
+        looper.run_cancellable(self.clone()).await;
+        let _ = timeout(STOP_TIMEOUT, self.deliver(true)).await;
         if let Err(error) = self.save(self.recorder.backlog()).await {
             tracing::warn!(
                 "cannot save this node's audit log backlog: {}",
@@ -111,7 +111,7 @@ impl Delivery {
                 if store.contact().leader.is_none() {
                     return false;
                 }
-                match timeout(WRITE_TIMEOUT, Box::pin(send(store, class, &entries))).await {
+                match timeout(WRITE_TIMEOUT, send(store, class, &entries)).await {
                     Ok(Ok(())) => backlog.lock().stored(class, entries.len()),
                     Ok(Err(error)) => {
                         tracing::debug!("cannot store audit log entries: {}", Chain(&error));

@@ -162,7 +162,7 @@ async fn transfer(
         .member_tls()
         .ok_or("this server has no certificate yet")?;
     let tls = super::epoch::stating(tls, store);
-    let request = Box::pin(request(member, tls, open));
+    let request = request(member, tls, open);
     match tokio::time::timeout(timeout, request).await {
         Ok(Ok(None)) => Ok(()),
         Ok(Ok(Some(why))) => Err(why),
@@ -178,7 +178,7 @@ pub async fn request_within<T: DeserializeOwned>(
     open: Open,
     timeout: Duration,
 ) -> Result<T, Box<dyn std::error::Error + Send + Sync>> {
-    tokio::time::timeout(timeout, Box::pin(request(member, tls, open))).await?
+    tokio::time::timeout(timeout, request(member, tls, open)).await?
 }
 
 async fn request<T: DeserializeOwned>(

@@ -74,7 +74,7 @@ impl Recoveries {
                 })
             }
             Ok(Request::Recover(lost)) if is_member_server => {
-                let plan = Box::pin(self.recover_here(lost.as_ref())).await;
+                let plan = self.recover_here(lost.as_ref()).await;
                 serde_json::to_vec(&plan.map_err(|error| Chain(&error).to_string()))
             }
             Ok(Request::Recover(_)) | Err(_) => return,
@@ -227,7 +227,7 @@ impl Recoveries {
                 .ok()?;
             serde_json::from_slice(&stream.source.next().await.ok()?).ok()
         };
-        let response = tokio::time::timeout(timeout, Box::pin(exchange)).await;
+        let response = tokio::time::timeout(timeout, exchange).await;
         response.ok().flatten().ok_or_else(|| Box::new(failure))
     }
 }

@@ -112,7 +112,7 @@ impl Delivery {
 
     async fn call_monitor(&mut self) -> Result<(), BoxError> {
         let next = clock::now() + HEARTBEAT_INTERVAL;
-        if let Err(error) = Box::pin(send::heartbeat(&self.context.key, &self.target)).await {
+        if let Err(error) = send::heartbeat(&self.context.key, &self.target).await {
             return self.record_failure(&error).await;
         }
         self.not_before = next;
@@ -160,7 +160,7 @@ impl Round for Delivery {
                 Next::After(pause)
             });
         };
-        match Box::pin(send::send(&self.context.key, &self.target, &message)).await {
+        match send::send(&self.context.key, &self.target, &message).await {
             Ok(()) => {
                 tracing::info!(id = message.id, "sent an alert to target {}", self.name);
                 self.not_before = clock::now() + self.target.format.min_interval();

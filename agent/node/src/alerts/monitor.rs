@@ -45,7 +45,7 @@ impl Monitor {
     /// The services that `swarmer ps` shows with a reason. There are none if the engine does not answer.
     async fn task_failures(&self) -> Vec<TaskFailure> {
         let nodes = cluster_nodes(&self.context.store.state());
-        let services = Box::pin(self.engine.service_overviews(&nodes, &[]));
+        let services = self.engine.service_overviews(&nodes, &[]);
         let Ok(Ok(services)) = tokio::time::timeout(ENGINE_TIMEOUT, services).await else {
             return Vec::new();
         };

@@ -112,7 +112,7 @@ impl QuorumWatch {
 /// Returns when the target has accepted the message.
 async fn deliver(key: &DataKey, name: &str, target: &Target, message: &Message) {
     let mut retries = Retries::new();
-    while let Err(error) = Box::pin(send(key, target, message)).await {
+    while let Err(error) = send(key, target, message).await {
         let pause = retries.pause_after(&error);
         tracing::warn!(again_in = ?pause, "cannot report the lost quorum to alert target {name}: {error}");
         tokio::time::sleep(pause).await;

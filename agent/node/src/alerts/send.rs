@@ -82,7 +82,7 @@ pub(crate) async fn send(
         let request = Request::post(uri).header(CONTENT_TYPE, "application/json");
         call(request.header("idempotency-key", &message.id), body).await
     };
-    attempt(&url, Box::pin(delivery)).await
+    attempt(&url, delivery).await
 }
 
 pub(crate) async fn heartbeat(key: &DataKey, target: &Target) -> Result<(), SendError> {
@@ -90,7 +90,7 @@ pub(crate) async fn heartbeat(key: &DataKey, target: &Target) -> Result<(), Send
     let Protocol::Webhook(uri) = &url.protocol else {
         return Err(SendError::new("the stored URL is not that of a monitor"));
     };
-    attempt(&url, Box::pin(call(Request::get(uri), String::new()))).await
+    attempt(&url, call(Request::get(uri), String::new())).await
 }
 
 /// Connects to the target as a delivery would, with the TLS handshake, and sends no message.
@@ -107,7 +107,7 @@ pub(crate) async fn check_connection(key: &DataKey, target: &Target) -> Result<(
             Protocol::Mail(mail) => smtp::check_connection(mail).await.map_err(mail_failure),
         }
     };
-    attempt(&url, Box::pin(connection)).await
+    attempt(&url, connection).await
 }
 
 pub(super) fn open(key: &DataKey, target: &Target) -> Result<TargetUrl, SendError> {

@@ -44,7 +44,7 @@ impl Recorder {
             leaderless_since: None,
         };
         let round = async move || {
-            match Box::pin(this.record()).await {
+            match this.record().await {
                 // The loss of the leader has its own line in the log.
                 Err(error)
                     if matches!(

@@ -25,7 +25,7 @@ pub(super) fn start(joined: &Joined<'_>, authority: &Authority) {
     let quorum = QuorumWatch::run(context.clone(), agent.disk.clone());
     agent.tasks.critical("quorum alert", quorum);
     let recorder = Recorder::run(context.clone(), agent.disk.clone());
-    agent.tasks.critical("timeline", Box::pin(recorder));
+    agent.tasks.critical("timeline", recorder);
     let monitor = Monitor::run(
         context,
         Arc::clone(&joined.report),

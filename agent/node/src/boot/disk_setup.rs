@@ -30,7 +30,7 @@ pub(super) fn start(joined: &Joined<'_>, images: Option<&Images>) {
         let node = agent.node.id;
         let data = agent.disk.clone();
         let collector = Collector::new(node, engine, store, report, data, disk, grace);
-        tasks.spawn("image collector", Box::pin(collector.run(shutdown.clone())));
+        tasks.spawn("image collector", collector.run(shutdown.clone()));
     }
     let monitor = Monitor::new(
         Arc::clone(&joined.report),

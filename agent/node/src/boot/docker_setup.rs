@@ -138,7 +138,7 @@ pub(super) fn swarm(joined: &Joined<'_>) -> Option<watch::Receiver<SwarmStatus>>
         || machine_is_stopping().boxed(),
         shutdown.clone(),
     );
-    agent.tasks.critical("container exits", Box::pin(exits));
+    agent.tasks.critical("container exits", exits);
     if let Some(server) = &joined.server {
         let fetch = fetcher(joined);
         let copies = CopyLoop::new(
@@ -193,15 +193,13 @@ pub(super) fn deploys(joined: &Joined<'_>, server: &RaftServer) -> Arc<Deploys> 
     let is_manager = agent.config.manages_swarm();
     let report = Arc::clone(&joined.report);
     let jobs = Scheduler::run(agent.node.id, runner, is_manager, report, shutdown.clone());
-    agent.tasks.critical("scheduled jobs", Box::pin(jobs));
+    agent.tasks.critical("scheduled jobs", jobs);
     let undeployed = deploys::UndeployedReporter::run(
         Arc::clone(&deploys),
         Arc::clone(&joined.report),
         shutdown.clone(),
     );
-    agent
-        .tasks
-        .critical("undeployed variables", Box::pin(undeployed));
+    agent.tasks.critical("undeployed variables", undeployed);
     let carrying = deploys::run(Arc::clone(&deploys), agent.config.timing.cleanup, shutdown);
     agent.tasks.critical("deploys", carrying);
     if let Ok(engine) = manager(&agent.config, &agent.engine) {
@@ -213,7 +211,7 @@ pub(super) fn deploys(joined: &Joined<'_>, server: &RaftServer) -> Arc<Deploys> 
             Arc::clone(&deploys),
             shutdown.clone(),
         );
-        agent.tasks.critical("one-off services", Box::pin(finisher));
+        agent.tasks.critical("one-off services", finisher);
         let failures = FailureReporter {
             node: agent.node.id,
             store: Arc::clone(&store),
@@ -224,17 +222,18 @@ pub(super) fn deploys(joined: &Joined<'_>, server: &RaftServer) -> Arc<Deploys> 
             settled: None,
             activity: SwarmActivity::default(),
         };
-        let failures = Box::pin(failures.run(shutdown.clone()));
-        agent.tasks.critical("failed services", failures);
+        agent
+            .tasks
+            .critical("failed services", failures.run(shutdown.clone()));
         let settings = keep_node_settings(
             agent.node.id,
             Arc::clone(&store),
             Arc::clone(&engine),
             shutdown.clone(),
         );
-        agent.tasks.critical("node settings", Box::pin(settings));
+        agent.tasks.critical("node settings", settings);
         let cleanup = clean_up_runs(store, engine, shutdown.clone());
-        agent.tasks.critical("cleanup of runs", Box::pin(cleanup));
+        agent.tasks.critical("cleanup of runs", cleanup);
     }
     deploys
 }

@@ -48,7 +48,7 @@ pub(super) async fn run(joined: &Joined<'_>, reason: LeaveReason) -> Option<Leav
     let begun = clock::now();
     joined.report.set(facts::IMAGES_NOT_HANDED_OVER, None);
     let result = tokio::select! {
-        result = Box::pin(attempts) => result.map_err(|error| error.to_string()),
+        result = attempts => result.map_err(|error| error.to_string()),
         () = deadline => Err("the handover has timed out".to_owned()),
     };
     if let Err(error) = result {

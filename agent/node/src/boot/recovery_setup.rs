@@ -36,7 +36,7 @@ pub(super) async fn start(joined: &Joined<'_>) -> Result<Arc<Recoveries>, AgentE
     let _ = agent.api.parts().recoveries.set(Arc::clone(&recoveries));
     recoveries.ask_before_voting().await;
     let watch = Arc::clone(&recoveries).watch(agent.tasks.shutdown().clone());
-    agent.tasks.critical("epoch", Box::pin(watch));
+    agent.tasks.critical("epoch", watch);
     Ok(recoveries)
 }
 

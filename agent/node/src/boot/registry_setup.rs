@@ -92,7 +92,7 @@ fn images(
         let deploys = Arc::clone(&server.deploys);
         deploys.copy_images_with(ImageCopier::starter(images.clone(), Arc::clone(&engine)));
         let copies = ImageCopyLoop::run(images.clone(), engine, deploys, tasks.shutdown().clone());
-        tasks.critical("copies of images", Box::pin(copies));
+        tasks.critical("copies of images", copies);
     }
     Ok(images)
 }

@@ -25,7 +25,7 @@ pub(super) async fn wait(
         return;
     };
     tokio::select! {
-        () = Box::pin(report_until_stopped(joined)) => {}
+        () = report_until_stopped(joined) => {}
         () = joined.agent.api.parts().leave.accepted(Force::Containers) => {}
         () = tokio::time::sleep(limit) => {}
         _ = swarm.wait_for(SwarmStatus::is_settled) => {}

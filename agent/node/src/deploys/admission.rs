@@ -98,69 +98,79 @@ impl Source {
 
 impl Server<'_> {
     /// Returns the plan as the caller may see it. It has a number if a deploy has started.
-    pub async fn admit(&self, mut request: DeployRequest) -> Result<StackPlan, DeployError> {
-        let deploys = self.deploys;
-        deploys.store.linearize().await?;
-        versions::check_running(&deploys.store.state())
-            .map_err(|older| DeployError::Invalid(older.to_string()))?;
-        deploys.check_variables(&request.content, request.pattern.as_deref())?;
-        let project = request.source.project();
-        let adopts_commit = project.is_some_and(|project| project.adopts_commit);
-        if let Some(started) = project.and_then(|project| project.started) {
-            deploys.check_not_removed(&request.content.stack.name, started)?;
-        }
-        let present = deploys.present(&request.content.stack.name).await?;
-        let (mut plan, is_settled) =
-            match Box::pin(self.plan_with_data(&mut request.content, &present)).await {
+    pub fn admit(
+        &self,
+        mut request: DeployRequest,
+    ) -> BoxFuture<'_, Result<StackPlan, DeployError>> {
+        Box::pin(async move {
+            let deploys = self.deploys;
+            deploys.store.linearize().await?;
+            versions::check_running(&deploys.store.state())
+                .map_err(|older| DeployError::Invalid(older.to_string()))?;
+            deploys.check_variables(&request.content, request.pattern.as_deref())?;
+            let project = request.source.project();
+            let adopts_commit = project.is_some_and(|project| project.adopts_commit);
+            if let Some(started) = project.and_then(|project| project.started) {
+                deploys.check_not_removed(&request.content.stack.name, started)?;
+            }
+            let present = deploys.present(&request.content.stack.name).await?;
+            let (mut plan, is_settled) = match self
+                .plan_with_data(&mut request.content, &present)
+                .await
+            {
                 Err(error) if request.is_dry_run => return ask_for_logins(error, &request.content),
                 planned => planned?,
             };
-        let content = &request.content;
-        let name = &request.content.stack.name;
-        Box::pin(self.check(&request, &present, &mut plan)).await?;
-        if plan.back_to.is_some() {
-            Box::pin(deploys.check_rollback(content, &mut plan, is_settled)).await?;
-        }
-        self.review_risks(&request, &mut plan)?;
-        let unmasked = (request.shows_values && !content.options.by_deployer).then(|| plan.clone());
-        safeguards::mask(self, content, &mut plan).await;
-        let mut shown = unmasked.unwrap_or_else(|| plan.clone());
-        if let Some(id) = request.verdict.request.as_ref()
-            && !request.is_dry_run
-        {
-            shown.number = deploys.requested(name, id).await?;
-        }
-        if request.is_dry_run || shown.number.is_some() {
-            return Ok(shown);
-        }
-        request.check_consent(&plan)?;
-        self.record_pattern(&request).await?;
-        deploys.record_owners(content, &present.services).await?;
-        Box::pin(self.accept(&request, &plan)).await?;
-        Box::pin(deploys.apply_logins(content)).await?;
-        let verdict = &mut request.verdict;
-        // A CI job that deploys every hour must not push all other deploys out of the history.
-        let (history, _) = deploys.history(name)?;
-        if is_settled
-            && history.deploys.last().is_some_and(|newest| newest.ran)
-            && present.command == Some(content.options.command)
-            && !Box::pin(deploys.has_new_templates(content)).await
-            && let Some(failing_urls) = Box::pin(deploys.check_unchanged(content)).await?
-        {
-            deploys.adopt_inputs(name, verdict, adopts_commit).await?;
-            shown.failing_urls = failing_urls;
-            shown
-                .problems
-                .extend(Box::pin(deploys.copy_unchanged(content)).await?);
-            return Ok(shown);
-        }
-        verdict.accepts_failed_backup = request.accepted.contains(BACKUP_FAILED);
-        verdict.start_at(clock::unix_millis());
-        if verdict.has_default_timeout {
-            verdict.deadline += plan.stop_seconds.unwrap_or(0) * 1000;
-        }
-        shown.number = Some(deploys.enqueue(content, &plan, request.by, verdict).await?);
-        Ok(shown)
+            let content = &request.content;
+            let name = &request.content.stack.name;
+            self.check(&request, &present, &mut plan).await?;
+            if plan.back_to.is_some() {
+                deploys
+                    .check_rollback(content, &mut plan, is_settled)
+                    .await?;
+            }
+            self.review_risks(&request, &mut plan)?;
+            let unmasked =
+                (request.shows_values && !content.options.by_deployer).then(|| plan.clone());
+            safeguards::mask(self, content, &mut plan).await;
+            let mut shown = unmasked.unwrap_or_else(|| plan.clone());
+            if let Some(id) = request.verdict.request.as_ref()
+                && !request.is_dry_run
+            {
+                shown.number = deploys.requested(name, id).await?;
+            }
+            if request.is_dry_run || shown.number.is_some() {
+                return Ok(shown);
+            }
+            request.check_consent(&plan)?;
+            self.record_pattern(&request).await?;
+            deploys.record_owners(content, &present.services).await?;
+            self.accept(&request, &plan).await?;
+            deploys.apply_logins(content).await?;
+            let verdict = &mut request.verdict;
+            // A CI job that deploys every hour must not push all other deploys out of the history.
+            let (history, _) = deploys.history(name)?;
+            if is_settled
+                && history.deploys.last().is_some_and(|newest| newest.ran)
+                && present.command == Some(content.options.command)
+                && !deploys.has_new_templates(content).await
+                && let Some(failing_urls) = deploys.check_unchanged(content).await?
+            {
+                deploys.adopt_inputs(name, verdict, adopts_commit).await?;
+                shown.failing_urls = failing_urls;
+                shown
+                    .problems
+                    .extend(deploys.copy_unchanged(content).await?);
+                return Ok(shown);
+            }
+            verdict.accepts_failed_backup = request.accepted.contains(BACKUP_FAILED);
+            verdict.start_at(clock::unix_millis());
+            if verdict.has_default_timeout {
+                verdict.deadline += plan.stop_seconds.unwrap_or(0) * 1000;
+            }
+            shown.number = Some(deploys.enqueue(content, &plan, request.by, verdict).await?);
+            Ok(shown)
+        })
     }
 
     async fn check(
@@ -193,7 +203,7 @@ impl Server<'_> {
             plan.problems
                 .extend(added_writers(stack, &present.services));
         }
-        let missing = Box::pin(safeguards::missing_volumes(self, stack, &present.services)).await?;
+        let missing = safeguards::missing_volumes(self, stack, &present.services).await?;
         plan.problems.extend(missing);
         if let Some(pattern) = claimed_by(&self.deploys.store.state(), &stack.name)
             && request.pattern.is_none()

@@ -29,7 +29,7 @@ impl Deploys {
         };
         let code = task.exit_code().filter(|code| *code != 0);
         if code.is_some()
-            && let Err(error) = Box::pin(self.record_failure(observation, service, task)).await
+            && let Err(error) = self.record_failure(observation, service, task).await
         {
             let service = ServiceView(service).name();
             tracing::warn!(

@@ -39,8 +39,8 @@ impl Server<'_> {
             stack: content.stack.clone(),
             options: content.options.clone(),
         };
-        let (mut plan, mut is_settled) = Box::pin(self.deploys.checked_plan(content)).await?;
-        let images = Box::pin(safeguards::image_volumes(self, &content.stack)).await;
+        let (mut plan, mut is_settled) = self.deploys.checked_plan(content).await?;
+        let images = safeguards::image_volumes(self, &content.stack).await;
         let updates = plan.services.iter().any(|one| one.act == Act::Update);
         let has_data = !written_with_data(&content.stack, &plan).is_empty();
         let status = if updates || has_data || !plan.new_pins.is_empty() {
@@ -57,14 +57,14 @@ impl Server<'_> {
         if is_stack_file && !missing.is_empty() {
             generated.add(&mut unplanned.stack, &missing);
             *content = unplanned;
-            (plan, is_settled) = Box::pin(self.deploys.checked_plan(content)).await?;
+            (plan, is_settled) = self.deploys.checked_plan(content).await?;
         }
         let anonymous = anonymous_volume_problems(&content.stack, &plan, &images, &with_files);
         plan.problems.extend(anonymous);
         if let Some(status) = &status {
             let ambiguous = ambiguous_pins(&plan.new_pins, status);
             plan.problems.extend(ambiguous);
-            let unguarded = Box::pin(self.unguarded(&content.stack, &plan, status)).await?;
+            let unguarded = self.unguarded(&content.stack, &plan, status).await?;
             plan.problems.extend(unguarded);
         }
         Ok((plan, is_settled))

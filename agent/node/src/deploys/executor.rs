@@ -99,7 +99,7 @@ impl Executor {
             return;
         }
         let work = async move {
-            if let Err(error) = Box::pin(deploys.take_turns(&stack)).await {
+            if let Err(error) = deploys.take_turns(&stack).await {
                 let why = Chain(&error).to_string();
                 if log.lock().is_due(&why) {
                     tracing::warn!(stack, "cannot continue the deploy of stack {stack}: {why}");
@@ -161,7 +161,7 @@ impl Deploys {
                     );
                 }
                 Action::Execute => {
-                    execution = Box::pin(self.execute(stack, newest, &verdict, execution)).await?;
+                    execution = self.execute(stack, newest, &verdict, execution).await?;
                 }
                 Action::Expire => {
                     let failure = Failure::timeout("no server has written it to the Swarm");

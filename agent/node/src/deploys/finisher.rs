@@ -53,7 +53,7 @@ impl Finisher {
         };
         let round = async move || {
             // An engine that is not a working manager is reported elsewhere.
-            if let Err(error) = Box::pin(this.watch()).await {
+            if let Err(error) = this.watch().await {
                 tracing::debug!(%error, "cannot check whether one-off services have finished");
             }
             tokio::time::sleep(this.engine.latency().rest()).await;

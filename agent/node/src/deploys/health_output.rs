@@ -18,7 +18,7 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 impl Deploys {
     /// The lines of the output, masked and encrypted. `None` if no health check explains the task's failure.
     pub(crate) async fn sealed_health_output(&self, task: &str) -> Option<String> {
-        let read = Box::pin(self.health_output(task));
+        let read = self.health_output(task);
         let output = tokio::time::timeout(TIMEOUT, read).await.ok()??;
         let lines = health_output::lines(&output);
         self.seal_value(&lines).filter(|_| !lines.is_empty())

@@ -35,7 +35,9 @@ impl Deploys {
                 ..StackOptions::default()
             };
             let names = BTreeSet::from([name.clone()]);
-            Box::pin(self.engine.apply_services(stack, &options, &names, false)).await?;
+            self.engine
+                .apply_services(stack, &options, &names, false)
+                .await?;
         }
         Ok(())
     }

@@ -47,7 +47,7 @@ impl Deploys {
             pins: &pins,
             present: &observation,
         };
-        let new_pins = Box::pin(self.pin_by_default(&pins, stack, options)).await;
+        let new_pins = self.pin_by_default(&pins, stack, options).await;
         pins.before_plan(stack, options.context.back.is_some());
         let protected = options.context.protected.clone();
         let (known, _) = HOST_DIRECTORIES.read_or_default(&self.store.state())?;
@@ -79,7 +79,7 @@ impl Deploys {
         options.context.unedited = record.unedited(present.map(spec_of));
         options.context.earlier_images = EarlierImages::of(&history, &record.last_images);
         options.context.kept_images = self.kept_images(&stack.name);
-        let mut plan = Box::pin(self.engine.plan_stack(stack, options)).await?;
+        let mut plan = self.engine.plan_stack(stack, options).await?;
         plan.new_pins = new_pins;
         plan.problems.extend(job_problems);
         plan.problems.extend(access_problems);
@@ -100,8 +100,10 @@ impl Deploys {
         retired_jobs::after_plan(stack, &plan);
         pins.after_plan(stack, &mut plan);
         holds.after_plan(stack, &mut plan);
-        Box::pin(self.review_logins(stack, options, &observation, &mut plan)).await?;
-        Box::pin(self.check_starts(stack, options, &observation, &mut plan)).await?;
+        self.review_logins(stack, options, &observation, &mut plan)
+            .await?;
+        self.check_starts(stack, options, &observation, &mut plan)
+            .await?;
         limit_service_names(stack, &plan, &observation.services, options.by_deployer);
         self.limit_routes(stack, &mut plan, &observation, options.by_deployer);
         let written = plan.services.iter().filter(|service| service.is_written());

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use futures_util::future::join_all;
+use futures_util::future::{BoxFuture, join_all};
 use serde_json::Value;
 use swarmer_cluster::peers::inventory;
 use swarmer_cluster::store::Store;
@@ -26,55 +26,57 @@ use crate::docker::logins::registry_host;
 
 impl Deploys {
     /// Plans a deploy, and refuses what a deployer may not do. Every deploy and rollback is planned here.
-    pub async fn checked_plan(
-        &self,
-        content: &mut Content,
-    ) -> Result<(StackPlan, bool), DeployError> {
-        if !content.options.by_deployer {
-            let (mut plan, is_settled) = Box::pin(self.plan(content)).await?;
-            let (owners, _) = OWNERS.read_or_default(&self.store.state())?;
-            plan.problems.extend(owners.conflicts(&content.stack));
-            return Ok((plan, is_settled));
-        }
-        let name = content.stack.name.clone();
-        let mut cluster = Box::pin(survey(&self.store, &self.engine)).await?;
-        let (images, hosts): (Vec<_>, Vec<_>) =
-            Box::pin(self.unverified_images(&Policy::new(&name, &cluster), content))
+    pub fn checked_plan<'a>(
+        &'a self,
+        content: &'a mut Content,
+    ) -> BoxFuture<'a, Result<(StackPlan, bool), DeployError>> {
+        Box::pin(async move {
+            if !content.options.by_deployer {
+                let (mut plan, is_settled) = self.plan(content).await?;
+                let (owners, _) = OWNERS.read_or_default(&self.store.state())?;
+                plan.problems.extend(owners.conflicts(&content.stack));
+                return Ok((plan, is_settled));
+            }
+            let name = content.stack.name.clone();
+            let mut cluster = survey(&self.store, &self.engine).await?;
+            let (images, hosts): (Vec<_>, Vec<_>) = self
+                .unverified_images(&Policy::new(&name, &cluster), content)
                 .await
                 .into_iter()
                 .unzip();
-        cluster.unverified_images = images.into_iter().collect();
-        content.options.context.login_plan.missing = hosts.into_iter().flatten().collect();
-        let policy = Policy::new(&name, &cluster);
-        let is_preview = PREVIEWS.named(&name).index(&self.store.state()) != 0;
-        if is_preview && cluster.grants_api_writes() {
-            let protected = policy.protected_in(&content.stack);
-            let services = content.stack.services.iter_mut();
-            for (_, spec) in services.filter(|(service, _)| !protected.contains(*service)) {
-                drop_raw_sockets(spec);
+            cluster.unverified_images = images.into_iter().collect();
+            content.options.context.login_plan.missing = hosts.into_iter().flatten().collect();
+            let policy = Policy::new(&name, &cluster);
+            let is_preview = PREVIEWS.named(&name).index(&self.store.state()) != 0;
+            if is_preview && cluster.grants_api_writes() {
+                let protected = policy.protected_in(&content.stack);
+                let services = content.stack.services.iter_mut();
+                for (_, spec) in services.filter(|(service, _)| !protected.contains(*service)) {
+                    drop_raw_sockets(spec);
+                }
             }
-        }
-        let checked = policy.check(&mut content.stack, &content.options.skipped);
-        content.options.context.admission = checked.map_err(DeployError::Refused)?;
-        let protected = policy.protected_services();
-        let protected = protected.map(|spec| SpecView(spec).name().to_owned());
-        content.options.context.protected = protected.collect();
-        let (plan, is_settled) = Box::pin(self.plan(content)).await?;
-        policy
-            .check_plan(&mut content.stack, &plan)
-            .map_err(DeployError::Refused)?;
-        let Content { stack, options } = content;
-        // A rollback stores no choices, and its templates were secured before they were rendered.
-        if let Some(settings) = options.settings.as_mut()
-            && options.context.back.is_none()
-        {
-            let (record, _) = PROJECTS.named(&name).read_or_default(&self.store.state())?;
-            let checked =
-                policy.check_choices(stack, &mut settings.choices, &record.settings.choices);
-            checked.map_err(DeployError::Refused)?;
-            Box::pin(self.secure_templates(stack, &policy, u64::MAX)).await?;
-        }
-        Ok((plan, is_settled))
+            let checked = policy.check(&mut content.stack, &content.options.skipped);
+            content.options.context.admission = checked.map_err(DeployError::Refused)?;
+            let protected = policy.protected_services();
+            let protected = protected.map(|spec| SpecView(spec).name().to_owned());
+            content.options.context.protected = protected.collect();
+            let (plan, is_settled) = self.plan(content).await?;
+            policy
+                .check_plan(&mut content.stack, &plan)
+                .map_err(DeployError::Refused)?;
+            let Content { stack, options } = content;
+            // A rollback stores no choices, and its templates were secured before they were rendered.
+            if let Some(settings) = options.settings.as_mut()
+                && options.context.back.is_none()
+            {
+                let (record, _) = PROJECTS.named(&name).read_or_default(&self.store.state())?;
+                let checked =
+                    policy.check_choices(stack, &mut settings.choices, &record.settings.choices);
+                checked.map_err(DeployError::Refused)?;
+                self.secure_templates(stack, &policy, u64::MAX).await?;
+            }
+            Ok((plan, is_settled))
+        })
     }
 
     /// Why the stack's deployer may not start a run of this scheduled job.
@@ -83,7 +85,7 @@ impl Deploys {
         stack: &str,
         service: &str,
     ) -> Result<Option<String>, DeployError> {
-        let cluster = Box::pin(survey(&self.store, &self.engine)).await?;
+        let cluster = survey(&self.store, &self.engine).await?;
         Ok(Policy::new(stack, &cluster).refusal_to_run(service))
     }
 
@@ -93,7 +95,7 @@ impl Deploys {
         spec: &Value,
         change: &ServiceChange,
     ) -> Result<Option<String>, DeployError> {
-        let cluster = Box::pin(survey_swarm(&self.store, &self.engine)).await?;
+        let cluster = survey_swarm(&self.store, &self.engine).await?;
         let policy = Policy::new(stack_of(spec).unwrap_or_default(), &cluster);
         Ok(refusal_to_maintain(&policy, SpecView(spec).name(), change))
     }
@@ -104,7 +106,7 @@ impl Deploys {
         stack: &str,
         image: &str,
     ) -> Result<Option<String>, DeployError> {
-        let cluster = Box::pin(survey_swarm(&self.store, &self.engine)).await?;
+        let cluster = survey_swarm(&self.store, &self.engine).await?;
         Ok(Policy::new(stack, &cluster).refusal_to_inspect(image))
     }
 
@@ -195,8 +197,8 @@ pub async fn protected_images(
     engine: &LocalEngine,
     stack: &str,
 ) -> Result<Vec<(String, String)>, DeployError> {
-    let mut found = Box::pin(engine.privileged_images()).await?;
-    let cluster = Box::pin(survey(store, engine)).await?;
+    let mut found = engine.privileged_images().await?;
+    let cluster = survey(store, engine).await?;
     for spec in Policy::new(stack, &cluster).protected_services() {
         for image in SpecView(spec).images() {
             found.push((SpecView(spec).name().to_owned(), image.to_owned()));
@@ -210,7 +212,7 @@ pub(super) async fn survey_swarm(
     engine: &LocalEngine,
 ) -> Result<Cluster, DeployError> {
     store.linearize().await?;
-    let (services, objects, versions) = Box::pin(engine.swarm_objects()).await?;
+    let (services, objects, versions) = engine.swarm_objects().await?;
     let state = store.state();
     let mut cluster = Cluster::new(services, OWNERS.read_or_default(&state)?.0);
     cluster.objects = objects;
@@ -222,8 +224,8 @@ pub(super) async fn survey_swarm(
 
 /// Adds the volumes of all nodes, because the Swarm does not know those that no service mounts.
 pub(super) async fn survey(store: &Store, engine: &LocalEngine) -> Result<Cluster, DeployError> {
-    let mut inventories = Box::pin(inventory::collect(store, &[])).await;
-    let mut cluster = Box::pin(survey_swarm(store, engine)).await?;
+    let mut inventories = inventory::collect(store, &[]).await;
+    let mut cluster = survey_swarm(store, engine).await?;
     let state = store.state();
     for member in state
         .members()

@@ -35,7 +35,7 @@ pub async fn check(
     if is_own() {
         return Ok(());
     }
-    let cluster = Box::pin(survey(store, engine)).await?;
+    let cluster = survey(store, engine).await?;
     let state = store.state();
     let is_unused = is_new_stack(&state, stack)
         && cluster
@@ -89,7 +89,7 @@ pub async fn claim(store: &Store, pattern: &str, stack: &str) -> Result<(), Depl
 impl Deploys {
     /// Refuses a deployer's removal of a service that only an operator may change (T12).
     pub async fn check_removal(&self, stack: &str) -> Result<(), DeployError> {
-        let cluster = Box::pin(survey_swarm(&self.store, &self.engine)).await?;
+        let cluster = survey_swarm(&self.store, &self.engine).await?;
         let policy = Policy::new(stack, &cluster);
         let refusals: Vec<String> = policy
             .protected_services()

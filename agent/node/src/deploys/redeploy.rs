@@ -133,7 +133,7 @@ impl Deploys {
     ) -> Result<Redeploy, DeployError> {
         // The history is read after the Swarm, so it has every deploy whose values the Swarm shows.
         let present = self.present(name).await?;
-        let Some(mut running) = Box::pin(self.running_stack(name)).await? else {
+        let Some(mut running) = self.running_stack(name).await? else {
             return Ok(Redeploy::None(format!("no stack named {name} is running")));
         };
         let continues = if verdict.undoes.is_none() {
@@ -143,7 +143,7 @@ impl Deploys {
         };
         let VariableDeploy { names, .. } = verdict.variables.clone().unwrap_or_default();
         running.names.extend(names.clone());
-        let Some(applied) = Box::pin(self.apply_variables(&mut running, stored)).await? else {
+        let Some(applied) = self.apply_variables(&mut running, stored).await? else {
             let why = "the stack was deployed by an older version, so it needs one `swarmer up`";
             return Ok(Redeploy::None(why.to_owned()));
         };

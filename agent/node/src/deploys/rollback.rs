@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use futures_util::future::BoxFuture;
 use swarmer_compose::variable_changes::{reverted_credentials, rollback_problems};
 use swarmer_core::model::duration;
 use swarmer_plan::deploys::project::{Command, PROJECTS};
@@ -29,7 +30,7 @@ impl Deploys {
     ) -> Result<(), DeployError> {
         let patience = duration::millis(rollback_timeout(verdict.timeout()));
         let is_late = clock::unix_millis() > verdict.deadline.saturating_add(patience);
-        let declined = match Box::pin(self.start_rollback(stack, failed, verdict)).await {
+        let declined = match self.start_rollback(stack, failed, verdict).await {
             // The executor's next turn uses the new variables.
             Ok(None) | Err(DeployError::Superseded | DeployError::OtherVariables { .. }) => {
                 return Ok(());
@@ -52,62 +53,64 @@ impl Deploys {
     }
 
     /// Returns the reason if the rollback is declined.
-    async fn start_rollback(
-        &self,
-        stack: &str,
-        failed: &Deploy,
-        verdict: &Verdict,
-    ) -> Result<Option<String>, DeployError> {
-        self.store.linearize().await?;
-        let own = Verdict {
-            undoes: Some(failed.number),
-            has_default_timeout: verdict.has_default_timeout,
-            accepts_failed_backup: verdict.accepts_failed_backup,
-            ..Verdict::new(clock::unix_millis(), rollback_timeout(verdict.timeout()))
-        };
-        if let Some(variables) = &verdict.variables {
-            let revisions = variables.undone_on_failure.clone();
-            return Box::pin(self.undo_variables(stack, failed, revisions, own)).await;
-        }
-        let (history, _) = self.history(stack)?;
-        let verdicts = Verdicts::read(&self.store.state(), &history);
-        let deployed = self.content(failed).await?;
-        let Undo {
-            target,
-            created,
-            rescaled,
-        } = match undo::plan(&history, &verdicts, failed, &deployed.stack) {
-            Ok(undo) => undo,
-            Err(why) => return Ok(Some(why)),
-        };
-        let (mut content, _) = self.earlier(stack, Some(target), false, false).await?;
-        let newer = deployed.options.logins;
-        (content.options.context.inherited_logins).extend(newer.values().cloned());
-        content.options.logins.extend(newer);
-        let mut kept = None;
-        if verdict.compatible_migrations
-            && let Some(running) = Box::pin(self.running_stack(stack)).await?
-        {
-            kept = Some(undo::keep_databases(&mut content.stack, running.stack));
-        }
-        content.options.unwanted = &created - &kept.clone().unwrap_or_default();
-        content.options.context.back = Some(RollbackOptions { rescaled });
-        content.options.by_deployer = deployed.options.by_deployer;
-        let (mut plan, _) = Box::pin(self.checked_plan(&mut content)).await?;
-        plan.back_to = Some(target);
-        Box::pin(self.add_rollback_risks(&content.stack, &mut plan)).await?;
-        plan.mark_risks(false, &BTreeSet::new());
-        if let Some(why) = undo::objection(&plan, target, kept.as_ref()) {
-            return Ok(Some(why));
-        }
-        let present = self.present(stack).await?;
-        self.record_owners(&content, &present.services).await?;
-        self.enqueue(&content, &plan, failed.operator, &own).await?;
-        if let Some(settings) = &content.options.settings {
-            self.change_project(stack, |record| record.settings.roll_back(settings))
-                .await?;
-        }
-        Ok(None)
+    fn start_rollback<'a>(
+        &'a self,
+        stack: &'a str,
+        failed: &'a Deploy,
+        verdict: &'a Verdict,
+    ) -> BoxFuture<'a, Result<Option<String>, DeployError>> {
+        Box::pin(async move {
+            self.store.linearize().await?;
+            let own = Verdict {
+                undoes: Some(failed.number),
+                has_default_timeout: verdict.has_default_timeout,
+                accepts_failed_backup: verdict.accepts_failed_backup,
+                ..Verdict::new(clock::unix_millis(), rollback_timeout(verdict.timeout()))
+            };
+            if let Some(variables) = &verdict.variables {
+                let revisions = variables.undone_on_failure.clone();
+                return self.undo_variables(stack, failed, revisions, own).await;
+            }
+            let (history, _) = self.history(stack)?;
+            let verdicts = Verdicts::read(&self.store.state(), &history);
+            let deployed = self.content(failed).await?;
+            let Undo {
+                target,
+                created,
+                rescaled,
+            } = match undo::plan(&history, &verdicts, failed, &deployed.stack) {
+                Ok(undo) => undo,
+                Err(why) => return Ok(Some(why)),
+            };
+            let (mut content, _) = self.earlier(stack, Some(target), false, false).await?;
+            let newer = deployed.options.logins;
+            (content.options.context.inherited_logins).extend(newer.values().cloned());
+            content.options.logins.extend(newer);
+            let mut kept = None;
+            if verdict.compatible_migrations
+                && let Some(running) = self.running_stack(stack).await?
+            {
+                kept = Some(undo::keep_databases(&mut content.stack, running.stack));
+            }
+            content.options.unwanted = &created - &kept.clone().unwrap_or_default();
+            content.options.context.back = Some(RollbackOptions { rescaled });
+            content.options.by_deployer = deployed.options.by_deployer;
+            let (mut plan, _) = self.checked_plan(&mut content).await?;
+            plan.back_to = Some(target);
+            self.add_rollback_risks(&content.stack, &mut plan).await?;
+            plan.mark_risks(false, &BTreeSet::new());
+            if let Some(why) = undo::objection(&plan, target, kept.as_ref()) {
+                return Ok(Some(why));
+            }
+            let present = self.present(stack).await?;
+            self.record_owners(&content, &present.services).await?;
+            self.enqueue(&content, &plan, failed.operator, &own).await?;
+            if let Some(settings) = &content.options.settings {
+                self.change_project(stack, |record| record.settings.roll_back(settings))
+                    .await?;
+            }
+            Ok(None)
+        })
     }
 
     /// Skips the successful deploys that have the same definition as the one that runs now, such as retries.
@@ -193,7 +196,7 @@ impl Deploys {
         is_settled: bool,
     ) -> Result<(), DeployError> {
         let name = &content.stack.name;
-        Box::pin(self.add_rollback_risks(&content.stack, plan)).await?;
+        self.add_rollback_risks(&content.stack, plan).await?;
         let undone = self.last_change_of_variables(name).await;
         let advice =
             undone.map(|number| DeployError::OnlyVariables(name.clone(), number).to_string());
@@ -255,7 +258,7 @@ impl Deploys {
             Some(number) => history
                 .find(number)
                 .ok_or_else(|| DeployError::Missing(stack.to_owned(), number)),
-            None => match Box::pin(self.previous_version(&history, &stored.values)).await? {
+            None => match self.previous_version(&history, &stored.values).await? {
                 Some(previous) => Ok(previous),
                 None => Err(match self.last_change_of_variables(stack).await {
                     Some(number) => DeployError::OnlyVariables(stack.to_owned(), number),
@@ -298,13 +301,8 @@ impl Deploys {
             let choices = project.settings.choices;
             swarmer_compose::withhold_declined_ports(&choices, &mut content.stack, newest.as_ref());
             let target = &mut content.stack;
-            Box::pin(self.render_for_rollback(
-                target,
-                found.number,
-                newest.as_ref(),
-                &stored.values,
-            ))
-            .await?;
+            self.render_for_rollback(target, found.number, newest.as_ref(), &stored.values)
+                .await?;
         }
         if let (false, Some(newest)) = (secrets, newest) {
             keep_secrets(&mut content.stack, &newest);

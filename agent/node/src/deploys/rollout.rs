@@ -77,7 +77,7 @@ impl Deploys {
             self.step(deploy, &mut execution).await?;
             Ok::<_, DeployError>(execution)
         };
-        let error = match Box::pin(stepped).await {
+        let error = match stepped.await {
             Ok(execution) => return Ok(Some(execution)),
             Err(error) => error,
         };
@@ -126,7 +126,7 @@ impl Deploys {
         }
         let is_at_start = verdict.attempted.is_empty() && applied.is_empty();
         if is_at_start {
-            Box::pin(self.check_sites_before(deploy, verdict, &content)).await?;
+            self.check_sites_before(deploy, verdict, &content).await?;
         }
         tracing::debug!(
             stack = content.stack.name,
@@ -147,7 +147,7 @@ impl Deploys {
         }
         Ok(Execution {
             digest: deploy.content.clone(),
-            copying: Box::pin(self.start_copies(deploy, verdict, &content)).await?,
+            copying: self.start_copies(deploy, verdict, &content).await?,
             content,
             rollout,
             begun: clock::now(),
@@ -172,7 +172,7 @@ impl Deploys {
             return self.mark_written(&stack.name, deploy).await;
         }
         let observation = self.observe(&stack.name).await?;
-        let step = Box::pin(self.next_step(deploy, execution, &observation)).await?;
+        let step = self.next_step(deploy, execution, &observation).await?;
         let Content { stack, options } = &execution.content;
         let rollout = &mut execution.rollout;
         let elapsed = clock::now() - execution.begun;
@@ -188,7 +188,7 @@ impl Deploys {
                 let applied = self
                     .engine
                     .apply_services(stack, options, &services, is_last);
-                Box::pin(applied).await?;
+                applied.await?;
                 let applied =
                     |verdict: &mut Verdict| verdict.applied.extend(services.iter().cloned());
                 self.change_verdict(deploy, applied).await?;
@@ -208,9 +208,7 @@ impl Deploys {
             {
                 rollout.interrupted(ServiceView(&service).name());
             }
-            RolloutStep::Finish(service) => {
-                Box::pin(self.finish(deploy, &observation, &service)).await?
-            }
+            RolloutStep::Finish(service) => self.finish(deploy, &observation, &service).await?,
             RolloutStep::Resume(service, forced) => {
                 execution.content.options.resume(service, forced)
             }
@@ -229,7 +227,7 @@ impl Deploys {
                 mask_texts(stack, &mut warnings);
                 self.change_verdict(deploy, |verdict| verdict.add_warnings(&warnings))
                     .await?;
-                Box::pin(self.pull_job_images(deploy, stack)).await?;
+                self.pull_job_images(deploy, stack).await?;
                 self.conclude(&stack.name, deploy, Ok(())).await?;
             }
             RolloutStep::Fail(failure) => self.conclude(&stack.name, deploy, Err(failure)).await?,
@@ -254,7 +252,7 @@ impl Deploys {
                 waits if time.unix < execution.deadline => return Ok(RolloutStep::Wait(waits)),
                 waits => return Ok(RolloutStep::Fail(Failure::timeout(&waits.join("; ")))),
             }
-            if let Some(step) = Box::pin(self.back_up_first(deploy, &execution.content)).await? {
+            if let Some(step) = self.back_up_first(deploy, &execution.content).await? {
                 return Ok(step);
             }
         }
@@ -295,7 +293,7 @@ impl Deploys {
             return Ok(step);
         }
         let is_late = time.unix >= execution.deadline;
-        Box::pin(self.confirm_containers(content, observation, is_late)).await
+        self.confirm_containers(content, observation, is_late).await
     }
 
     /// Rule D3: the services are stable, but only their URLs show whether visitors are served.

@@ -71,7 +71,7 @@ impl Deploys {
     /// The stored variables of which the stack has other values, or may have after a failed deploy.
     pub async fn undeployed_variables(&self, name: &str) -> Result<BTreeSet<String>, DeployError> {
         let stored = self.variables(name, None)?;
-        let running = Box::pin(self.running_stack(name)).await?;
+        let running = self.running_stack(name).await?;
         let Some(running) = running.filter(|_| stored.revision != 0) else {
             return Ok(BTreeSet::new());
         };

@@ -49,10 +49,10 @@ pub(super) async fn check(
     plan.addresses = preflight.addresses;
     plan.proxy_settings = preflight.settings;
     plan.problems.extend(preflight.problems);
-    Box::pin(describe_replication(server, stack, plan)).await?;
-    let changed = Box::pin(changed_volumes(server, content, plan)).await;
+    describe_replication(server, stack, plan).await?;
+    let changed = changed_volumes(server, content, plan).await;
     plan.problems.extend(changed);
-    let (nodes, swarm) = Box::pin(server.deploys.engine.nodes_and_swarm()).await?;
+    let (nodes, swarm) = server.deploys.engine.nodes_and_swarm().await?;
     let images = missing::images(plan, stack);
     let conflicts =
         |inventories: &_| port_conflicts(server, stack, plan, &nodes, &swarm, inventories);
@@ -60,7 +60,7 @@ pub(super) async fn check(
     if images.is_empty() && conflicts(&BTreeMap::new()).is_empty() {
         return Ok(());
     }
-    let inventories = Box::pin(inventory::collect(&server.deploys.store, &images)).await;
+    let inventories = inventory::collect(&server.deploys.store, &images).await;
     let conflicts = conflicts(&inventories);
     plan.problems.extend(conflicts);
     missing::refuse_unavailable(plan, stack, &nodes, |node, image| {
@@ -219,7 +219,7 @@ pub(super) async fn mask(server: &Server<'_>, content: &Content, plan: &mut Stac
         }
         return masking::mask(plan, &wanted, None);
     }
-    let deployed = Box::pin(deployed(server, &content.stack.name, plan.number)).await;
+    let deployed = deployed(server, &content.stack.name, plan.number).await;
     masking::mask(plan, &content.stack, deployed.as_ref());
 }
 

@@ -40,7 +40,7 @@ impl Deploys {
         if stacks.iter().all(is_trusted) {
             return Ok(Cluster::new(Vec::new(), Owners::default()));
         }
-        Box::pin(survey(&self.store, &self.engine)).await
+        survey(&self.store, &self.engine).await
     }
 
     /// Applies [`Policy::secure_templates`] with the deploys up to the number `last`, unless that was done already.

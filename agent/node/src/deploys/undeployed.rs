@@ -48,7 +48,7 @@ impl UndeployedReporter {
             return Some(BTreeSet::new());
         }
         verdict_of(&self.deploys.store.state(), history.deploys.last()?)?.outcome?;
-        let names = Box::pin(self.deploys.undeployed_variables(stack)).await;
+        let names = self.deploys.undeployed_variables(stack).await;
         let log = |error: &DeployError| {
             tracing::debug!(
                 stack,

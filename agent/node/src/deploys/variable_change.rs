@@ -70,7 +70,7 @@ impl Server<'_> {
         }
         if revision.is_none() {
             deploys.check_source(&mut request).await?;
-            let mut plan = Box::pin(self.deploy_variables(&request, true)).await?;
+            let mut plan = self.deploy_variables(&request, true).await?;
             if request.is_dry_run {
                 plan.problems.extend(deploys.similar_stack(&request));
                 return Ok(plan);
@@ -88,10 +88,7 @@ impl Server<'_> {
         if request.verdict.rollback_on_failure {
             variables.undone_on_failure.extend(revision);
         }
-        match (
-            Box::pin(self.deploy_variables(&request, false)).await,
-            revision,
-        ) {
+        match (self.deploy_variables(&request, false).await, revision) {
             (Ok(plan), _) => Ok(StackPlan {
                 variable_revision: revision,
                 ..plan
@@ -120,7 +117,7 @@ impl Server<'_> {
         let mut attempts = 0;
         loop {
             attempts += 1;
-            match Box::pin(self.attempt_deploy(request, is_dry_run)).await {
+            match self.attempt_deploy(request, is_dry_run).await {
                 Err(DeployError::Overtaken | DeployError::OtherVariables { .. })
                     if attempts < FEWEST_ATTEMPTS || clock::now() - begun < RETRY_FOR =>
                 {
@@ -155,7 +152,7 @@ impl Server<'_> {
             content,
             verdict,
             warnings,
-        } = match Box::pin(deploys.redeploy(name, &stored, verdict)).await? {
+        } = match deploys.redeploy(name, &stored, verdict).await? {
             Redeploy::None(why) => return Ok(without_deploy(why)),
             Redeploy::Services(services) => *services,
         };
@@ -171,7 +168,7 @@ impl Server<'_> {
             accepted: request.accepted.clone(),
             confirmed_plan: None,
         };
-        let mut plan = Box::pin(self.admit(deploy)).await?;
+        let mut plan = self.admit(deploy).await?;
         plan.problems.extend(warnings);
         plan.services.retain(|service| service.act != Act::Leave);
         for service in &mut plan.services {
@@ -282,14 +279,14 @@ impl Deploys {
             mut content,
             verdict,
             ..
-        } = match Box::pin(self.redeploy(name, &wanted, verdict)).await? {
+        } = match self.redeploy(name, &wanted, verdict).await? {
             Redeploy::None(why) => return Ok(Some(why)),
             Redeploy::Services(services) => *services,
         };
         if content.options.context.follows != Some(failed.number) {
             return Err(DeployError::Superseded);
         }
-        let (mut plan, _) = Box::pin(self.checked_plan(&mut content)).await?;
+        let (mut plan, _) = self.checked_plan(&mut content).await?;
         plan.mark_risks(false, &BTreeSet::new());
         // A deploy that has failed before its first write leaves only the stored values to undo.
         if let Some(why) = undo::objection(&plan, failed.number, None)

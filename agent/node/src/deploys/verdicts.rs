@@ -86,7 +86,7 @@ impl Deploys {
     ) -> Result<(), DeployError> {
         let outcome = match &result {
             Ok(()) => Outcome::Succeeded,
-            Err(failure) => Box::pin(self.failed(deploy, failure)).await,
+            Err(failure) => self.failed(deploy, failure).await,
         };
         self.store.linearize().await?;
         let (history, _) = DEPLOYS.named(stack).read_or_default(&self.store.state())?;
@@ -94,10 +94,10 @@ impl Deploys {
         if !history.is_current(deploy) || verdict.is_none_or(|verdict| verdict.outcome.is_some()) {
             return Ok(());
         }
-        if let Err(error) = Box::pin(self.retire_failed_jobs(stack)).await {
+        if let Err(error) = self.retire_failed_jobs(stack).await {
             tracing::warn!(stack, %error, "cannot keep Swarm from repeating the stack's failed jobs");
         }
-        if let Err(error) = Box::pin(self.hold_on_hosts(stack)).await {
+        if let Err(error) = self.hold_on_hosts(stack).await {
             tracing::warn!(stack, %error, "cannot keep the stack's services on the nodes of their host directories");
         }
         self.change_verdict(deploy, |verdict| {

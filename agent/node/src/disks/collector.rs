@@ -257,7 +257,7 @@ impl Round for Collector {
 
     async fn round(&mut self) -> RoundResult {
         // A stopped engine and a missing leader have findings of their own.
-        if let Err(error) = Box::pin(self.collect()).await {
+        if let Err(error) = self.collect().await {
             tracing::debug!("cannot delete unused images: {}", Chain(&error));
         }
         self.save().await;

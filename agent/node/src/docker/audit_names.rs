@@ -28,7 +28,7 @@ pub fn audit_names(engine: Arc<LocalEngine>, store: Arc<Store>, tasks: &Tasks) -
             };
             tokio::select! {
                 () = shutdown.begun() => return,
-                () = Box::pin(attempt) => {}
+                () = attempt => {}
             }
         }
     });

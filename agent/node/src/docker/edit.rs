@@ -108,7 +108,7 @@ impl LocalEngine {
             if !is_half_way(&found) {
                 return Ok(found);
             }
-            Box::pin(self.finish_half_way(&found)).await?;
+            self.finish_half_way(&found).await?;
         }
         Err(EngineError::Api {
             act: "service update",

@@ -95,23 +95,26 @@ impl LocalEngine {
 
     /// Runs `call` with a timeout, which is `usual` for a fast engine and longer for a slow one. The timeout
     /// also grows if the engine turns out to be slow during the call.
-    pub(super) async fn within<T>(
+    pub(super) fn within<T>(
         &self,
         act: &'static str,
         usual: Duration,
         call: impl Future<Output = T>,
-    ) -> Result<T, EngineError> {
+    ) -> impl Future<Output = Result<T, EngineError>> {
+        // Boxed before the `async` block, so that the large future of a call is no part of its caller's.
         let mut call = Box::pin(call);
-        let mut after = Duration::ZERO;
-        loop {
-            let limit = self.latency().timeout(usual);
-            if limit <= after {
-                return Err(EngineError::Timeout { act, after });
+        async move {
+            let mut after = Duration::ZERO;
+            loop {
+                let limit = self.latency().timeout(usual);
+                if limit <= after {
+                    return Err(EngineError::Timeout { act, after });
+                }
+                if let Ok(answer) = tokio::time::timeout(limit - after, &mut call).await {
+                    return Ok(answer);
+                }
+                after = limit;
             }
-            if let Ok(answer) = tokio::time::timeout(limit - after, &mut call).await {
-                return Ok(answer);
-            }
-            after = limit;
         }
     }
 

@@ -195,7 +195,7 @@ impl RuntimeLoop {
                 }
             }
         };
-        let applied = tokio::time::timeout(RELOAD_TIMEOUT, Box::pin(applied)).await;
+        let applied = tokio::time::timeout(RELOAD_TIMEOUT, applied).await;
         applied.map_err(|_| Obstacle::NotReloaded.into())
     }
 
@@ -329,7 +329,7 @@ impl Round for RuntimeLoop {
         };
         let root = PathBuf::from(InfoView(&info).data_root());
         let containers = ContainerFiles { root: &root };
-        let problem = match Box::pin(self.install(&info, &containers)).await {
+        let problem = match self.install(&info, &containers).await {
             Ok(()) => None,
             Err(problem) => {
                 let obstacle = problem

@@ -225,7 +225,7 @@ impl LocalEngine {
             let mut lines = TaskLog::new(task, query);
             let read = self.after_ping(ACT, self.timeout, |_| self.receive(&mut lines, tail));
             // Swarm may have deleted the task since it was listed.
-            if let Err(error) = EngineError::optional(Box::pin(read).await) {
+            if let Err(error) = EngineError::optional(read.await) {
                 lines.log.unread.push(error.to_string());
             }
             let has_earlier = tail.is_some_and(|tail| lines.decoder.messages() >= tail);

@@ -70,7 +70,7 @@ impl LocalEngine {
         let client = self.raw_client(limit);
         let failed = |cause| EngineError::of_client(act, &self.socket, cause);
         let sent = |_| client.send(request).map_err(failed);
-        let answer = Box::pin(self.after_ping(act, limit, sent)).await?;
+        let answer = self.after_ping(act, limit, sent).await?;
         if answer.is_success() {
             Ok(answer.body)
         } else {
@@ -105,7 +105,7 @@ impl LocalEngine {
             Ok(found) => found,
             Err(error) => {
                 SpecView::set_image(spec, image.as_str());
-                return Some(Box::pin(self.explain_registry_error(&image, error)).await);
+                return Some(self.explain_registry_error(&image, error).await);
             }
         };
         if let (false, Some(digest)) = (image.contains('@'), found["Descriptor"]["digest"].as_str())

@@ -146,7 +146,7 @@ impl LocalEngine {
         stack: &mut Stack,
         options: &StackOptions,
     ) -> Result<StackPlan, EngineError> {
-        let found = Box::pin(self.find(stack)).await?;
+        let found = self.find(stack).await?;
         self.plan(stack, &found, options).await
     }
 
@@ -170,7 +170,7 @@ impl LocalEngine {
 
     /// The services of the stack that exist, but run something else than its definition says.
     pub async fn differing_services(&self, stack: &Stack) -> Result<BTreeSet<String>, EngineError> {
-        let found = Box::pin(self.find(stack)).await?;
+        let found = self.find(stack).await?;
         let differs = |name: &&String| {
             let present = found.service(name);
             present.is_some_and(|present| {

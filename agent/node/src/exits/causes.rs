@@ -89,7 +89,7 @@ async fn follow(
                 causes.exited(&container, is_doubtful);
                 report.set(EXIT_CAUSES, causes.to_fact());
                 if !was_signalled {
-                    Box::pin(kills.check(engine, &container, report)).await;
+                    kills.check(engine, &container, report).await;
                 }
             }
             Event::Container(_) | Event::Service => {}
@@ -117,7 +117,7 @@ pub(crate) async fn cause_of(store: &Store, exit: &Exit) -> Option<ExitCause> {
             tokio::time::sleep(REPORT_POLL).await;
         }
     };
-    let cause = tokio::time::timeout(REPORT_TIMEOUT, Box::pin(reported)).await;
+    let cause = tokio::time::timeout(REPORT_TIMEOUT, reported).await;
     cause.unwrap_or(Some(ExitCause::Stopped))
 }
 

@@ -95,7 +95,7 @@ impl Round for PeerLoop {
     async fn round(&mut self) -> RoundResult {
         let peers = match self.ask_server().await {
             Some(peers) => peers,
-            None => Box::pin(self.ask_engine()).await,
+            None => self.ask_engine().await,
         };
         let is_settled = !peers.nodes.is_empty() && peers.nodes == member_addresses(&self.store);
         self.peers.send_replace(Some(peers));

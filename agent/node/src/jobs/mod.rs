@@ -88,7 +88,9 @@ impl Scheduler {
             seen: 0,
             failing_since: None,
         };
-        Box::pin(Looper::new("scheduled jobs", IDLE, &shutdown).run_cancellable(this)).await;
+        Looper::new("scheduled jobs", IDLE, &shutdown)
+            .run_cancellable(this)
+            .await;
     }
 
     async fn hand_over(&mut self, state: &State, leader: NodeId) -> Result<(), JobError> {
@@ -114,7 +116,7 @@ impl Scheduler {
             }
             return self.hand_over(state, leader).await.map(|()| IDLE);
         }
-        match Box::pin(self.runner.run_once()).await {
+        match self.runner.run_once().await {
             Ok(has_progressed) => {
                 self.failing_since = None;
                 Ok(if has_progressed {

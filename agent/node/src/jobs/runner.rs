@@ -84,7 +84,7 @@ impl Runner {
         let (service, result) = match &step.action {
             None => return Ok(false),
             Some(Action::Create { template, name }) => {
-                (name.as_str(), Box::pin(self.create(template, name)).await)
+                (name.as_str(), self.create(template, name).await)
             }
             Some(Action::Enable(service)) => {
                 let result = self.engine.enable_run(service).await;

@@ -250,7 +250,7 @@ impl Round for NodeChecks {
         self.engine_start = engine_start();
         let rules = probes::firewall_rules().await;
         let mut found = BTreeSet::from_iter(self.host_dns().await);
-        let info = Box::pin(self.engine.get("info", "/info")).await.ok();
+        let info = self.engine.get("info", "/info").await.ok();
         found.extend(info.as_ref().and_then(|info| self.registry_proxy(info)));
         found.extend(self.containers(&rules).await);
         if let Some(data_port) = self.data_port {

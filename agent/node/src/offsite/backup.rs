@@ -56,10 +56,10 @@ impl Job<'_> {
         // The backup continues with an older Swarm snapshot if no newer one appears.
         let _ = tokio::time::timeout(SWARM_SNAPSHOT_WITHIN, self.wait_for_swarm_snapshot()).await;
         let stored = self.store(snapshots, gaps, requested, is_repairing);
-        let Draft { manifest, mut gaps } = Box::pin(stored).await?;
+        let Draft { manifest, mut gaps } = stored.await?;
         gaps.truncate(MOST_GAPS);
         if is_repairing {
-            Box::pin(self.forget_incomplete()).await?;
+            self.forget_incomplete().await?;
         }
         let snapshots = self.repository.restic.check_owner(self.me).await?;
         self.record_backups(&snapshots).await?;
@@ -72,7 +72,8 @@ impl Job<'_> {
             health.gaps.clone_from(&gaps);
         })
         .await?;
-        Box::pin(self.maintain(&snapshots, short, requested, is_repairing)).await?;
+        self.maintain(&snapshots, short, requested, is_repairing)
+            .await?;
         let mut lines = vec![format!(
             "The backup of {} UTC is in {}: {}.",
             clock::utc(manifest.time),
@@ -81,7 +82,7 @@ impl Job<'_> {
         )];
         lines.extend(manifest.omitted.iter().cloned());
         if requested {
-            lines.extend(Box::pin(self.restore_warnings(&manifest)).await?);
+            lines.extend(self.restore_warnings(&manifest).await?);
         }
         Ok(lines)
     }
@@ -162,7 +163,8 @@ impl Job<'_> {
         let images = self.stage_images(&state, &mut draft).await?;
         let volumes = self.stage_volumes(&state, &snapshots, full).await?;
 
-        Box::pin(self.store_volumes(&state, volumes, snapshots, &mut draft)).await?;
+        self.store_volumes(&state, volumes, snapshots, &mut draft)
+            .await?;
         if let Some((exported, images)) = images.zip(context.images.as_ref()) {
             let path = images.export_directory().join(IMAGES);
             let tags = [IMAGES_TAG.to_owned()];

@@ -95,7 +95,7 @@ pub(super) async fn run(context: Arc<Context>, request: Option<Request>) {
     let task = request
         .as_ref()
         .map_or(&Task::Backup, |request| &request.task);
-    let result = Box::pin(execute(&context, task, request.is_some())).await;
+    let result = execute(&context, task, request.is_some()).await;
     if let Err(error) = context.remove_temporary_files().await {
         tracing::warn!(
             "cannot delete the temporary files of the off-site backup: {}",
@@ -161,8 +161,8 @@ async fn execute(context: &Context, task: &Task, requested: bool) -> Result<Vec<
     };
     let lines = match task {
         Task::Configure(_) => return job.configure(&offsite).await.map(|()| Vec::new()),
-        Task::Backup => Box::pin(job.back_up(requested)).await,
-        Task::Verify => Box::pin(job.verify()).await,
+        Task::Backup => job.back_up(requested).await,
+        Task::Verify => job.verify().await,
     }?;
     let host = host_name();
     job.change(|progress| progress.interrupted.retain(|other| *other != host))

@@ -57,7 +57,7 @@ impl Scheduler {
             return None;
         }
         let id = request.as_ref().map(|request| request.id);
-        let job = Box::pin(job::run(Arc::clone(&self.context), request));
+        let job = job::run(Arc::clone(&self.context), request);
         Some(Running {
             request: id,
             task: task::spawn("off-site backup job", job).abort_on_drop(),

@@ -34,7 +34,7 @@ impl Job<'_> {
         let newest = backups(&snapshots).pop().ok_or_else(none)?;
         let contents = repository.download(&newest, &staging).await?;
         let caches = staging.join("volumes");
-        let volumes = Box::pin(VolumeBackups::choose(repository, &contents, &caches)).await?;
+        let volumes = VolumeBackups::choose(repository, &contents, &caches).await?;
         if let Some((name, error)) = volumes.unreadable.first_key_value() {
             let why = Chain(error);
             return Err(refused(format!("volume {name} cannot be restored: {why}")));

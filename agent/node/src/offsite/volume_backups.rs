@@ -39,7 +39,7 @@ impl VolumeBackups {
         };
         for (number, (name, part)) in contents.manifest.volumes.iter().enumerate() {
             let cache = work.join(number.to_string());
-            if let Err(error) = Box::pin(this.open(name, part, offsite, &cache)).await {
+            if let Err(error) = this.open(name, part, offsite, &cache).await {
                 this.unreadable.insert(name.clone(), error);
             }
         }

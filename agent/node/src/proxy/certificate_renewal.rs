@@ -150,7 +150,7 @@ impl CertificateRenewal {
         attempt: &mut Attempt<'_>,
     ) -> Result<Certificate, FailedAttempt> {
         let signed = match self.acme(setting) {
-            Ok(Some(acme)) => return Box::pin(acme.order(attempt)).await,
+            Ok(Some(acme)) => return acme.order(attempt).await,
             Ok(None) => self.sign(attempt.name, &setting.ca),
             Err(error) => Err(error),
         };

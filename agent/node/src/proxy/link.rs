@@ -91,7 +91,7 @@ impl Link {
         });
         let inspector = Inspector { sites, results };
         tokio::select! {
-            () = Box::pin(self.keep_connected(&inspector)) => {}
+            () = self.keep_connected(&inspector) => {}
             () = shutdown.begun() => {}
         }
     }

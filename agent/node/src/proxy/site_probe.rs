@@ -35,7 +35,7 @@ pub async fn probe(route: &Route, timeout: Duration) -> Response {
         }
         Ok::<_, Box<dyn Error + Send + Sync>>(status)
     };
-    match tokio::time::timeout(timeout, Box::pin(following)).await {
+    match tokio::time::timeout(timeout, following).await {
         Ok(Ok(status)) => Response::Status(status),
         Ok(Err(error)) => Response::NoProxy(error.to_string()),
         Err(_) => Response::Timeout,

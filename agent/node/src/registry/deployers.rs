@@ -56,11 +56,11 @@ impl Deployer {
         };
         if let Some(engine) = self.engine.as_ref().filter(|_| matches(&self.stack, named)) {
             let denied = |error: DeployError| Refusal::denied(error.to_string());
-            Box::pin(previews::check(store, engine, &self.stack, named))
+            previews::check(store, engine, &self.stack, named)
                 .await
                 .map_err(denied)?;
             if matches!(method, "POST" | "PUT") {
-                Box::pin(previews::claim(store, &self.stack, named))
+                previews::claim(store, &self.stack, named)
                     .await
                     .map_err(denied)?;
             }
@@ -80,13 +80,11 @@ async fn protected_services(
 ) -> Result<Vec<ProtectedService>, String> {
     let engine = engine.ok_or("this server manages no Swarm")?;
     let privileged = match stack {
-        Some(stack) => Box::pin(protected_images(store, engine, stack)).await,
-        None => Box::pin(engine.privileged_images())
-            .await
-            .map_err(Into::into),
+        Some(stack) => protected_images(store, engine, stack).await,
+        None => engine.privileged_images().await.map_err(Into::into),
     };
     let privileged = privileged.map_err(|error| error.to_string())?;
-    let all = Box::pin(engine.list_services(Filter::ALL)).await;
+    let all = engine.list_services(Filter::ALL).await;
     let all = all.map_err(|error| error.to_string())?;
     let mut found = Vec::new();
     let ports = store.state().registry_ports();
@@ -172,8 +170,9 @@ impl Images {
                 .flatten()
                 .all(|digest| content.has_blob(digest))
         };
-        let answer = self.upload((repository, id), query, reuses, request);
-        let answer = Box::pin(answer).await?;
+        let answer = self
+            .upload((repository, id), query, reuses, request)
+            .await?;
         let created = answer.headers().get(CONTENT_DIGEST);
         let created = created.and_then(|value| Digest::parse(value.to_str().ok()?));
         if let Some(digest) = created
@@ -185,7 +184,7 @@ impl Images {
                 Ok::<_, Refusal>(())
             };
             let record = UPLOADED_BLOBS.named(deployer.stack.as_str());
-            Box::pin(self.peers.store().update(record, add)).await?;
+            self.peers.store().update(record, add).await?;
         }
         Ok(answer)
     }
@@ -218,7 +217,7 @@ impl Images {
                 let Some(tag) = tag.filter(moved) else {
                     return Ok(());
                 };
-                let listing = Box::pin(protected_services(store, engine.as_deref(), None));
+                let listing = protected_services(store, engine.as_deref(), None);
                 let listed = tokio::time::timeout(SERVICES_TIMEOUT, listing).await;
                 let is_new = self.index.manifest(repository, tag).is_none();
                 match listed.unwrap_or_else(|_| Err("the Swarm does not answer".to_owned())) {

@@ -114,7 +114,7 @@ impl ImageCopier {
                     .await
                     .map_err(|why| format!("for {architecture}: {why}"))
             };
-            match Box::pin(pushed).await {
+            match pushed.await {
                 Ok(()) => {
                     let part = self.images.part(repository, architecture).await;
                     let part = part.ok_or("the registry does not have the pushed manifest")?;
@@ -124,7 +124,7 @@ impl ImageCopier {
             }
         }
         if !parts.is_empty() {
-            let joined = Box::pin(self.images.join_parts(repository, &parts)).await;
+            let joined = self.images.join_parts(repository, &parts).await;
             joined.map_err(|refusal| refusal.to_string())?;
         }
         failure.map_or(Ok(()), Err)

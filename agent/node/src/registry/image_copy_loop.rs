@@ -56,7 +56,7 @@ impl ImageCopyLoop {
                 let is_due = clock::now() - last_expiry >= EXPIRE_EVERY;
                 // An engine that is not a working manager is reported elsewhere.
                 if (is_due || has_seen_copies && !this.activity.is_unchanged(&this.engine).await)
-                    && let Err(error) = Box::pin(this.repair(is_due)).await
+                    && let Err(error) = this.repair(is_due).await
                 {
                     tracing::debug!(
                         "cannot check whether services can pull their images: {}",
@@ -65,7 +65,7 @@ impl ImageCopyLoop {
                 }
                 if is_due {
                     last_expiry = clock::now();
-                    if let Err(error) = Box::pin(this.expire()).await {
+                    if let Err(error) = this.expire().await {
                         tracing::debug!(
                             "cannot remove the expired copies of images: {}",
                             Chain(&error)

@@ -90,9 +90,9 @@ impl Images {
         let manifest = Manifest::parse(&bytes, declared.unwrap_or_default());
         let manifest = manifest.map_err(Refusal::manifest)?;
         let name = (repository, tags.first().map(String::as_str));
-        Box::pin(self.admit_manifest(limits, name, &digest, &bytes)).await?;
+        self.admit_manifest(limits, name, &digest, &bytes).await?;
         self.copy(&manifest.needs).await?;
-        let parts = Box::pin(self.secure_parts(repository, &manifest, limits)).await?;
+        let parts = self.secure_parts(repository, &manifest, limits).await?;
         let record = ManifestRecord::new(manifest, bytes.len(), clock::unix_millis() / 1000);
         self.store(&digest, bytes).await?;
         let tags = tags.into_iter().map(|tag| {

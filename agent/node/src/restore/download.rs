@@ -96,7 +96,7 @@ impl Download {
             None => roles.map(|role| Token::mint(role, &fingerprint)),
         };
         let caches = work.join("volumes");
-        let mut volumes = Box::pin(VolumeBackups::choose(&repository, &contents, &caches)).await?;
+        let mut volumes = VolumeBackups::choose(&repository, &contents, &caches).await?;
         for (name, error) in &volumes.unreadable {
             if !source.skips_volume_check {
                 return Err(refusal(name, error));

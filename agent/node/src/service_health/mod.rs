@@ -38,7 +38,7 @@ impl FailureReporter {
     pub(crate) async fn run(mut self, shutdown: Shutdown) {
         let round = async move || {
             // An engine that does not answer, and a lost quorum, are reported elsewhere.
-            if let Err(error) = Box::pin(self.review()).await {
+            if let Err(error) = self.review().await {
                 self.settled = None;
                 tracing::debug!(%error, "cannot review the services that have failed");
             }

@@ -38,7 +38,7 @@ pub async fn problems(present: &SiteSettings, site: &SiteSettings) -> Vec<String
     let servers = site.time_servers.iter();
     let servers = servers.filter(|name| !present.time_servers.contains(name));
     let servers = join_all(servers.map(|name| time_problem(name)));
-    let (proxy, mirrors, servers) = Box::pin(async { tokio::join!(proxy, mirrors, servers) }).await;
+    let (proxy, mirrors, servers) = async { tokio::join!(proxy, mirrors, servers) }.await;
     let others = mirrors.into_iter().chain(servers).flatten();
     proxy.into_iter().chain(others).collect()
 }

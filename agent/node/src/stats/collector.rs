@@ -94,7 +94,8 @@ impl Collector {
                 _ if member.id == self.node => Ok(self.local(query.clone()).await),
                 MemberStatus::Lapsed | MemberStatus::Failed => Err("is unreachable"),
                 _ => {
-                    Box::pin(self.remote((member.address, member.ports.https).into(), query)).await
+                    self.remote((member.address, member.ports.https).into(), query)
+                        .await
                 }
             };
             (member.name.to_string(), frames)

@@ -107,7 +107,7 @@ impl Round for HeartbeatLoop {
 
     async fn round(&mut self) -> RoundResult {
         // An engine that does not answer, and a Swarm without a leader, are reported elsewhere.
-        if let Err(error) = Box::pin(self.review()).await {
+        if let Err(error) = self.review().await {
             tracing::debug!("cannot review the Swarm's heartbeat: {}", Chain(&error));
             return Ok(Next::After(RETRY));
         }

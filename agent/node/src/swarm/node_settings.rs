@@ -27,7 +27,7 @@ pub(crate) async fn keep_node_settings(
         if is_urgent(&store.state()) || clock::now() - reviewed >= SAVE_EVERY {
             reviewed = clock::now();
             // An engine that does not answer, and a lost quorum, are reported elsewhere.
-            if let Err(error) = Box::pin(review(node, &store, &engine)).await {
+            if let Err(error) = review(node, &store, &engine).await {
                 tracing::debug!("cannot save the labels of the nodes: {}", Chain(&error));
             }
         }

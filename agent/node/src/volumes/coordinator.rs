@@ -143,7 +143,7 @@ impl Coordinator {
             None => (Arc::new(list().await?), true),
         };
         self.services = Some((records.indexes, Arc::clone(&services)));
-        Box::pin(self.end_waits(members, &services)).await;
+        self.end_waits(members, &services).await;
         let is_unused = recorded.volumes.is_empty() && pins.unpinning.is_empty();
         if is_unused && services.iter().all(|service| service.pins.is_empty()) {
             return Ok(());
@@ -419,7 +419,7 @@ impl Round for Coordinator {
             self.holdings.clear();
         }
         if leads {
-            Box::pin(self.lead(&members, &records)).await?;
+            self.lead(&members, &records).await?;
         }
         Ok(
             if leads && self.awaits_stop || is_failing_over(&records.volumes, clock::unix_millis())

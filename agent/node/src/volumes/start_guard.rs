@@ -83,7 +83,7 @@ impl StartGuard {
             on_conflict();
             self.hold(&own, run > 1, &mut longest_limit).await
         };
-        match timeout(DEADLINE, Box::pin(decision)).await {
+        match timeout(DEADLINE, decision).await {
             Ok(admission) => admission,
             Err(_) if may_run_again(run, longest_limit) => Ok(Admission::RunAgain),
             Err(_) => Ok(Admission::Cancel),

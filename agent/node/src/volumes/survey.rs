@@ -103,7 +103,7 @@ pub(super) async fn find_images(store: &Store, nodes: &mut [Node], images: &[Str
     if images.is_empty() {
         return;
     }
-    let mut inventories = Box::pin(inventory::collect(store, images)).await;
+    let mut inventories = inventory::collect(store, images).await;
     for node in nodes {
         let answers = inventories
             .remove(&node.id)

@@ -131,7 +131,7 @@ impl HttpClient {
         let limit = self.connect.saturating_add(self.answer);
         // The address filter must see each hop, so reqwest cannot follow the redirects.
         for _ in 0..=self.max_redirects {
-            let answer = timeout(limit, Box::pin(self.hop(url.clone(), &head, body.clone()))).await;
+            let answer = timeout(limit, self.hop(url.clone(), &head, body.clone())).await;
             let answer = answer.unwrap_or(Err(Cause::AnswerTimeout(limit)));
             let answer = answer.map_err(|cause| cause.at(&url))?;
             let status = answer.status();

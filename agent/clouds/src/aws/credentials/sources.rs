@@ -76,7 +76,7 @@ async fn ask(
     provider: impl ProvideCredential<Credential = Credential>,
     context: &Context,
 ) -> Result<Credential, String> {
-    let found = Box::pin(provider.provide_credential(context)).await;
+    let found = provider.provide_credential(context).await;
     let found = found.map_err(|error| format!("{name}: {}", describe(&error)))?;
     found.ok_or_else(|| format!("{name}: a setting is missing"))
 }

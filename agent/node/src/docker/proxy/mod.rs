@@ -158,7 +158,7 @@ impl EngineProxy {
             let request = client.fill_buf().await?;
             let _build = built_image(request).map(|image| self.additions.begin_build(image));
             if request.starts_with(port_forward::REQUEST.as_bytes()) {
-                Box::pin(port_forward::serve(&mut client, &self.socket)).await
+                port_forward::serve(&mut client, &self.socket).await
             } else {
                 relay(&mut client, &mut engine).await
             }

@@ -34,7 +34,7 @@ where
             return Err(io::ErrorKind::UnexpectedEof.into());
         }
     }
-    match Box::pin(connect(&head, socket)).await {
+    match connect(&head, socket).await {
         Ok(mut container) => {
             container.set_nodelay(true)?;
             client.write_all(UPGRADED).await?;

@@ -45,7 +45,7 @@ async fn read(has_tty: bool, sent: &[Vec<String>], query: LogQuery<'_>) -> Servi
     });
     let engine = LocalEngine::new(&socket);
     let services = [("s", "shop_web")].into();
-    let log = Box::pin(engine.log_of(&services, query, &ClusterNodes::new())).await;
+    let log = engine.log_of(&services, query, &ClusterNodes::new()).await;
     log.unwrap()
 }
 

@@ -69,7 +69,7 @@ impl UsageReader {
             }
             answer.json().ok()
         };
-        let usage = tokio::time::timeout(NODE_TIMEOUT, Box::pin(read)).await;
+        let usage = tokio::time::timeout(NODE_TIMEOUT, read).await;
         usage.ok().flatten().unwrap_or_else(|| {
             tracing::debug!(?agent, "cannot read the usage of service {service_id}");
             UsageByTask::new()
@@ -87,7 +87,7 @@ impl LocalEngine {
         let stats = self.call("stats", self.timeout, async |docker| {
             docker.stats(container, Some(options)).try_next().await
         });
-        Box::pin(stats).await.ok()?.map(usage)
+        stats.await.ok()?.map(usage)
     }
 }
 

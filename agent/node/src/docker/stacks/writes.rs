@@ -66,7 +66,7 @@ impl LocalEngine {
         services: &BTreeSet<String>,
         is_last: bool,
     ) -> Result<(), EngineError> {
-        let mut found = Box::pin(self.find(stack)).await?;
+        let mut found = self.find(stack).await?;
         options.may_write().await?;
         for network in found.networks_of(stack).replaced() {
             self.remove_unused_network(network).await?;

@@ -171,7 +171,7 @@ impl Coordinator {
             let companions = companions
                 .iter()
                 .map(|(other, server)| (work(other), *server));
-            let running = Box::pin(work(group).run(job, companions.collect()));
+            let running = work(group).run(job, companions.collect());
             let running = task::spawn("job on volumes", running);
             self.running.insert(job_id, (kind, running.abort_on_drop()));
         }
@@ -220,10 +220,7 @@ impl Coordinator {
             &view.volumes.volumes,
             (VolumeJobKind::Backup, job_id),
         );
-        let task = task::spawn(
-            "label during a backup",
-            Box::pin(work.label_during_backup()),
-        );
+        let task = task::spawn("label during a backup", work.label_during_backup());
         self.labelling.insert(job_id, task.abort_on_drop());
     }
 }

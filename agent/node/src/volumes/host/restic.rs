@@ -135,7 +135,7 @@ impl<'h> Restic<'h> {
         Ok(match order {
             ResticCommand::Open { first } => {
                 let short = self.open(first).await?;
-                if let Err(error) = Box::pin(self.add_fast_key()).await {
+                if let Err(error) = self.add_fast_key().await {
                     tracing::warn!(volume = self.directory.volume, %error, "cannot add the key file that makes restic start faster");
                 }
                 self.require_ownership().await?;

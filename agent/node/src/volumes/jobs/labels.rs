@@ -131,7 +131,7 @@ impl Work {
     }
 
     pub(super) async fn start_services(&mut self) -> Result {
-        if Box::pin(self.stop_if_rolled_back()).await? {
+        if self.stop_if_rolled_back().await? {
             return Ok(());
         }
         let mut locks = Vec::new();

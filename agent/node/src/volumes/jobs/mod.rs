@@ -72,7 +72,7 @@ impl Work {
             Job::Move { to, urgent, waits } => self.move_to(to, urgent, waits).await,
             Job::Backup { backup_server } => {
                 companions.insert(0, (self, backup_server));
-                return Box::pin(backup::run(companions)).await;
+                return backup::run(companions).await;
             }
             Job::Restore {
                 backup_server,

@@ -71,7 +71,7 @@ impl SeparateRestores {
                     name,
                     request,
                 };
-                let task = task::spawn("restore into a separate volume", Box::pin(job.run(plan)));
+                let task = task::spawn("restore into a separate volume", job.run(plan));
                 self.0.insert(id, task.abort_on_drop());
             }
         }

@@ -61,7 +61,7 @@ impl Host {
             wrapper_pid: wrapper.id(),
         };
         let guard = StartGuard::new(bundles, &self.socket(), &self.socket());
-        Box::pin(guard.decide(id, 1, || {})).await.unwrap() == Admission::Start
+        guard.decide(id, 1, || {}).await.unwrap() == Admission::Start
     }
 
     fn end(&mut self, index: usize) {

@@ -104,7 +104,7 @@ impl LocalEngine {
         }
         let reason = pulled.err().map(EngineError::reason);
         let reason = reason.as_deref().unwrap_or("Docker did not pull the image");
-        Err(Box::pin(self.with_registry_advice(image, reason)).await)
+        Err(self.with_registry_advice(image, reason).await)
     }
 }
 

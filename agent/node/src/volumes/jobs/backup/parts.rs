@@ -79,7 +79,7 @@ pub(in crate::volumes::jobs) async fn run(groups: Vec<(Work, NodeId)>) {
     in_turn(&mut parts, Step::Seal).await;
     in_turn(&mut parts, Step::Store(time)).await;
     for part in parts {
-        Box::pin(part.finish(time)).await;
+        part.finish(time).await;
     }
 }
 
@@ -102,10 +102,10 @@ async fn in_turn(parts: &mut Vec<Part>, step: Step) {
     }
     for mut part in std::mem::take(parts) {
         if !is_small {
-            Box::pin(part.take(step)).await;
+            part.take(step).await;
         }
         match part.failure.take() {
-            Some(error) => Box::pin(part.fail(error)).await,
+            Some(error) => part.fail(error).await,
             None => parts.push(part),
         }
     }
