@@ -9,20 +9,13 @@ use swarmer_core::model::{Member, NodeId};
 use swarmer_core::state::{RecordError, State};
 use swarmer_plan::spec::swarm::SwarmService;
 use swarmer_plan::swarm::{COPY, JoinOffer, PAUSED, Records, SwarmCopy, services};
+use swarmer_runtime::task::BoxError;
 
 pub trait JoinInfo: Send + Sync + 'static {
     /// What this node needs to join; `None`: there is no Swarm to join yet.
-    fn offer(&self) -> BoxFuture<'_, Result<Option<JoinOffer>, JoinInfoError>>;
+    fn offer(&self) -> BoxFuture<'_, Result<Option<JoinOffer>, BoxError>>;
     /// The Swarm's services, as its managers know them.
-    fn services(&self) -> BoxFuture<'_, Result<Vec<SwarmService>, JoinInfoError>>;
-}
-
-#[derive(Debug, thiserror::Error)]
-pub enum JoinInfoError {
-    #[error(transparent)]
-    Store(#[from] StoreError),
-    #[error(transparent)]
-    Record(#[from] RecordError),
+    fn services(&self) -> BoxFuture<'_, Result<Vec<SwarmService>, BoxError>>;
 }
 
 /// For servers.
@@ -32,11 +25,11 @@ pub struct FromState {
 }
 
 impl JoinInfo for FromState {
-    fn offer(&self) -> BoxFuture<'_, Result<Option<JoinOffer>, JoinInfoError>> {
+    fn offer(&self) -> BoxFuture<'_, Result<Option<JoinOffer>, BoxError>> {
         Box::pin(async { Ok(offer_to(&self.store.state(), self.me)?) })
     }
 
-    fn services(&self) -> BoxFuture<'_, Result<Vec<SwarmService>, JoinInfoError>> {
+    fn services(&self) -> BoxFuture<'_, Result<Vec<SwarmService>, BoxError>> {
         Box::pin(async { Ok(services(&self.store.state())?) })
     }
 }
@@ -47,7 +40,7 @@ pub struct FromServer {
 }
 
 impl JoinInfo for FromServer {
-    fn offer(&self) -> BoxFuture<'_, Result<Option<JoinOffer>, JoinInfoError>> {
+    fn offer(&self) -> BoxFuture<'_, Result<Option<JoinOffer>, BoxError>> {
         Box::pin(async {
             match self.store.leader()?.ask(Question::SwarmJoin).await? {
                 Answer::SwarmJoin(offer) => Ok(offer),
@@ -56,7 +49,7 @@ impl JoinInfo for FromServer {
         })
     }
 
-    fn services(&self) -> BoxFuture<'_, Result<Vec<SwarmService>, JoinInfoError>> {
+    fn services(&self) -> BoxFuture<'_, Result<Vec<SwarmService>, BoxError>> {
         Box::pin(async {
             match self.store.leader()?.ask(Question::SwarmServices).await? {
                 Answer::SwarmServices(services) => Ok(services),
@@ -66,7 +59,7 @@ impl JoinInfo for FromServer {
     }
 }
 
-fn unexpected_answer() -> JoinInfoError {
+fn unexpected_answer() -> BoxError {
     StoreError::Unknown("unexpected response type".into()).into()
 }
 
@@ -94,7 +87,7 @@ pub fn swarm_node_named(state: &State, name: &str) -> Option<String> {
 }
 
 /// A person has set this node's availability, so the agents do not change it back.
-pub async fn forget_pause(store: &Store, node: &str) -> Result<(), JoinInfoError> {
+pub async fn forget_pause(store: &Store, node: &str) -> Result<(), BoxError> {
     let Some(mut paused) = Records::read(&store.state())?.paused else {
         return Ok(());
     };

@@ -34,8 +34,7 @@ use futures_util::future::{BoxFuture, FutureExt as _, join};
 pub use hand_over::{HandOverError, Seat};
 pub(crate) use heartbeat::HeartbeatLoop;
 pub use join_info::{
-    FromServer, FromState, JoinInfo, JoinInfoError, forget_pause, newest_copy, offer_to,
-    swarm_node_named,
+    FromServer, FromState, JoinInfo, forget_pause, newest_copy, offer_to, swarm_node_named,
 };
 pub use networks::{networks, report_hidden};
 pub(crate) use node_settings::keep_node_settings;

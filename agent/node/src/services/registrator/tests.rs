@@ -11,7 +11,6 @@ use tokio::sync::mpsc;
 
 use super::*;
 use crate::docker::Ended;
-use crate::swarm::JoinInfoError;
 
 const SOON: Duration = Duration::from_secs(10);
 
@@ -135,11 +134,11 @@ impl Containers for FakeEngine {
 struct OneService;
 
 impl JoinInfo for OneService {
-    fn offer(&self) -> BoxFuture<'_, Result<Option<JoinOffer>, JoinInfoError>> {
+    fn offer(&self) -> BoxFuture<'_, Result<Option<JoinOffer>, BoxError>> {
         Box::pin(async { Ok(None) })
     }
 
-    fn services(&self) -> BoxFuture<'_, Result<Vec<SwarmService>, JoinInfoError>> {
+    fn services(&self) -> BoxFuture<'_, Result<Vec<SwarmService>, BoxError>> {
         let target = Port::parse("80").unwrap();
         let service = SwarmService {
             id: "S1".into(),
