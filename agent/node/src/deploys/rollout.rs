@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use futures_util::FutureExt as _;
+use futures_util::future::BoxFuture;
 use serde_json::Value;
 use swarmer_core::model::{NewEvent, Requester, Subject, duration};
 use swarmer_plan::deploys::executors::Executors;
@@ -53,53 +54,55 @@ pub(super) struct Execution {
 
 impl Deploys {
     /// Takes one step, and returns what the next one continues with.
-    pub(super) async fn execute(
-        &self,
-        stack: &str,
-        deploy: &Deploy,
-        verdict: &Verdict,
+    pub(super) fn execute<'a>(
+        &'a self,
+        stack: &'a str,
+        deploy: &'a Deploy,
+        verdict: &'a Verdict,
         execution: Option<Execution>,
-    ) -> Result<Option<Execution>, DeployError> {
-        // A deploy that 0.2.0 stored has its error only in the history.
-        if let Progress::Failed(why) = &deploy.progress {
-            let failure = Failure::new(why.clone());
-            return self
-                .conclude(stack, deploy, Err(failure))
-                .await
-                .map(|()| None);
-        }
-        let stepped = async {
-            let mut execution =
-                match execution.filter(|execution| execution.digest == deploy.content) {
-                    Some(execution) => execution,
-                    None => self.resume(deploy, verdict).await?,
-                };
-            self.step(deploy, &mut execution).await?;
-            Ok::<_, DeployError>(execution)
-        };
-        let error = match stepped.await {
-            Ok(execution) => return Ok(Some(execution)),
-            Err(error) => error,
-        };
-        let is_late = clock::unix_millis() >= verdict.deadline;
-        let failure = match error {
-            DeployError::Engine(EngineError::Stopped) => {
-                tracing::debug!(
-                    stack,
-                    deploy = deploy.number,
-                    "cannot confirm that this server still executes the deploy"
-                );
-                // Without a leader, this server cannot know whether it is still the executor.
-                tokio::time::sleep(POLL).await;
-                return Ok(None);
+    ) -> BoxFuture<'a, Result<Option<Execution>, DeployError>> {
+        Box::pin(async move {
+            // A deploy that 0.2.0 stored has its error only in the history.
+            if let Progress::Failed(why) = &deploy.progress {
+                let failure = Failure::new(why.clone());
+                return self
+                    .conclude(stack, deploy, Err(failure))
+                    .await
+                    .map(|()| None);
             }
-            DeployError::Engine(error) if is_final(&error) => Failure::new(error.reason()),
-            DeployError::Store(error) => return Err(error.into()),
-            error if is_late => Failure::timeout(&error.to_string()),
-            error => return self.hand_over(stack, deploy, &error).await.map(|()| None),
-        };
-        self.conclude(stack, deploy, Err(failure)).await?;
-        Ok(None)
+            let stepped = async {
+                let mut execution =
+                    match execution.filter(|execution| execution.digest == deploy.content) {
+                        Some(execution) => execution,
+                        None => self.resume(deploy, verdict).await?,
+                    };
+                self.step(deploy, &mut execution).await?;
+                Ok::<_, DeployError>(execution)
+            };
+            let error = match stepped.await {
+                Ok(execution) => return Ok(Some(execution)),
+                Err(error) => error,
+            };
+            let is_late = clock::unix_millis() >= verdict.deadline;
+            let failure = match error {
+                DeployError::Engine(EngineError::Stopped) => {
+                    tracing::debug!(
+                        stack,
+                        deploy = deploy.number,
+                        "cannot confirm that this server still executes the deploy"
+                    );
+                    // Without a leader, this server cannot know whether it is still the executor.
+                    tokio::time::sleep(POLL).await;
+                    return Ok(None);
+                }
+                DeployError::Engine(error) if is_final(&error) => Failure::new(error.reason()),
+                DeployError::Store(error) => return Err(error.into()),
+                error if is_late => Failure::timeout(&error.to_string()),
+                error => return self.hand_over(stack, deploy, &error).await.map(|()| None),
+            };
+            self.conclude(stack, deploy, Err(failure)).await?;
+            Ok(None)
+        })
     }
 
     /// Begins to follow a deploy, of which another executor may have written a part.

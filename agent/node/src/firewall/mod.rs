@@ -14,7 +14,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::future::{BoxFuture, FutureExt as _, join};
+use futures_util::future::{FutureExt as _, join};
 use serde_json::Value;
 use tokio::sync::watch;
 
@@ -95,7 +95,7 @@ pub(crate) struct Firewall {
 
 impl Firewall {
     /// Runs until the shutdown begins, and leaves the table in place.
-    pub(crate) fn run(mut self, shutdown: &Shutdown) -> BoxFuture<'static, ()> {
+    pub(crate) fn run(mut self, shutdown: &Shutdown) -> impl Future<Output = ()> + use<> {
         let saved = saved(self.disk.root());
         if let Some(saved) = &saved {
             self.rules.members.clone_from(&saved.members);
@@ -115,7 +115,7 @@ impl Firewall {
         let table_loop = Looper::new("firewall", TICK, shutdown)
             .retrying(Retry::OnTick)
             .run(table_loop);
-        Box::pin(join(peer_loop, table_loop).map(drop))
+        join(peer_loop, table_loop).map(drop)
     }
 }
 

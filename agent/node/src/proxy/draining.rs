@@ -7,7 +7,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use futures_util::future::BoxFuture;
 use futures_util::stream::BoxStream;
 use futures_util::{FutureExt as _, StreamExt as _};
 use swarmer_cluster::local_node::LocalNode;
@@ -48,7 +47,7 @@ impl DrainLoop {
         store: Arc<Store>,
         engine: Arc<LocalEngine>,
         shutdown: &Shutdown,
-    ) -> BoxFuture<'static, ()> {
+    ) -> impl Future<Output = ()> + use<> {
         let work = Self {
             node,
             store,
@@ -60,7 +59,7 @@ impl DrainLoop {
             watched: BTreeMap::new(),
             last_change: (0, clock::now()),
         };
-        Box::pin(Looper::new("task draining", TICK, shutdown).run(work))
+        Looper::new("task draining", TICK, shutdown).run(work)
     }
 
     fn receive(&mut self, event: Option<Updated>) {

@@ -7,7 +7,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use futures_util::future::{BoxFuture, join_all};
+use futures_util::future::join_all;
 use swarmer_core::proxy::site::Site;
 use swarmer_plan::proxy::{Inspection, Inspections, Probe, STARTUP, Task, site_tasks};
 use swarmer_runtime::task::{Looper, Next, RepeatedLog, Round, RoundResult, Shutdown, clock};
@@ -47,7 +47,7 @@ impl TaskInspector {
         sites: watch::Receiver<Option<Vec<Site>>>,
         results: watch::Sender<Option<Inspections>>,
         shutdown: &Shutdown,
-    ) -> BoxFuture<'static, ()> {
+    ) -> impl Future<Output = ()> + use<> {
         let work = Self {
             engine,
             tasks,
@@ -58,7 +58,7 @@ impl TaskInspector {
             routes: None,
             errors: RepeatedLog::default(),
         };
-        Box::pin(Looper::new("task inspection", TICK, shutdown).run(work))
+        Looper::new("task inspection", TICK, shutdown).run(work)
     }
 
     fn is_reached(&self, id: &str, port: u16) -> bool {

@@ -5,7 +5,6 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
 
-use futures_util::future::BoxFuture;
 use swarmer_cluster::store::report::Report;
 use swarmer_cluster::store::{StoreError, Watch};
 use swarmer_core::model::Op;
@@ -62,7 +61,7 @@ impl BucketLoop {
         bucket: Arc<Bucket>,
         report: Arc<Report>,
         shutdown: &Shutdown,
-    ) -> BoxFuture<'static, ()> {
+    ) -> impl Future<Output = ()> + use<> {
         let this = Self {
             watch: images.index.watch(),
             images,
@@ -72,7 +71,7 @@ impl BucketLoop {
             listed: None,
             saved: BTreeMap::new(),
         };
-        Box::pin(Looper::new("images-bucket", TICK, shutdown).run(this))
+        Looper::new("images-bucket", TICK, shutdown).run(this)
     }
 
     async fn work(&mut self) -> Result<(), BucketLoopError> {

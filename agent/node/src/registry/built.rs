@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use futures_util::future::BoxFuture;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use swarmer_cluster::store::StoreError;
@@ -142,7 +141,7 @@ impl ExpiryLoop {
         engine: Arc<LocalEngine>,
         grace: Duration,
         shutdown: &Shutdown,
-    ) -> BoxFuture<'static, ()> {
+    ) -> impl Future<Output = ()> + use<> {
         let mut this = Self {
             images,
             engine,
@@ -170,7 +169,7 @@ impl ExpiryLoop {
             }
             Ok(Next::OnTick)
         };
-        Box::pin(Looper::new("expiry of built images", TICK.min(grace), shutdown).repeat(round))
+        Looper::new("expiry of built images", TICK.min(grace), shutdown).repeat(round)
     }
 
     async fn expire(&mut self) -> Result<(), BoxError> {

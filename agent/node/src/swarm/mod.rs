@@ -30,7 +30,7 @@ pub use engine_start::{StartError, swarm_on_disk};
 pub use engine_unit::EngineUnit;
 use fence::Firewall;
 pub use fence::shut_ports;
-use futures_util::future::{BoxFuture, FutureExt as _, join};
+use futures_util::future::{FutureExt as _, join};
 pub use hand_over::{HandOverError, Seat};
 pub(crate) use heartbeat::HeartbeatLoop;
 pub use join_info::{
@@ -142,12 +142,12 @@ impl SwarmLoop {
         (this, status)
     }
 
-    pub fn run(self, shutdown: &Shutdown) -> BoxFuture<'static, ()> {
+    pub fn run(self, shutdown: &Shutdown) -> impl Future<Output = ()> + use<> {
         let looper = Looper::new("swarm", SETTLED, shutdown);
         let engine = Arc::clone(&self.engine);
         let report = Arc::clone(&self.report.node);
         let volumes = failover::report_volumes(engine, report, shutdown.clone());
-        Box::pin(join(looper.run(self), volumes).map(drop))
+        join(looper.run(self), volumes).map(drop)
     }
 
     async fn work(&mut self) -> Result<Next, WorkError> {

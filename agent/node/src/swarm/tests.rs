@@ -1,6 +1,7 @@
 use std::collections::BTreeMap;
 use std::sync::Mutex;
 
+use futures_util::future::BoxFuture;
 use swarmer_cluster::store::test_leader::{Cluster, member};
 use swarmer_core::model::{Op, RemovalReason};
 use swarmer_plan::swarm::{

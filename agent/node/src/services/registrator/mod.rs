@@ -9,7 +9,6 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use futures_util::future::BoxFuture;
 use futures_util::{FutureExt as _, StreamExt as _};
 use swarmer_cluster::local_services::LocalServices;
 use swarmer_core::config::Registrator;
@@ -122,10 +121,10 @@ impl RegistratorLoop {
         }
     }
 
-    pub fn run(self, shutdown: &Shutdown) -> BoxFuture<'static, ()> {
+    pub fn run(self, shutdown: &Shutdown) -> impl Future<Output = ()> + use<> {
         let retry = Retry::AfterBackoffOrWakeUp(Backoff::new(FIRST_RETRY, LAST_RETRY));
         let looper = Looper::new("registrator", FULL_INSPECTION, shutdown).retrying(retry);
-        Box::pin(looper.run(self))
+        looper.run(self)
     }
 
     async fn work(&mut self) -> Result<(), BoxError> {

@@ -1,6 +1,7 @@
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use futures_util::future::BoxFuture;
 use swarmer_core::model::{CheckStatus, NodeId, NodeRow};
 use swarmer_plan::services::registrator::engine_check_id;
 use swarmer_plan::spec::container::{Binding, Health, HealthStatus, Port};

@@ -161,9 +161,9 @@ impl CopyLoop {
         }
     }
 
-    pub fn run(self, shutdown: &Shutdown) -> BoxFuture<'static, ()> {
+    pub fn run(self, shutdown: &Shutdown) -> impl Future<Output = ()> + use<> {
         let looper = Looper::new("Swarm snapshots", TICK, shutdown);
-        Box::pin(looper.run(self))
+        looper.run(self)
     }
 
     async fn work(&mut self) -> Result<(), CopyError> {
