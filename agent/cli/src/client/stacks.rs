@@ -22,7 +22,8 @@ use super::connect::{self, Connect};
 use super::{docker_logins, projects};
 use crate::failure::Failure;
 use crate::terminal::colour::{BAD, GOOD, WARNING, paint};
-use crate::terminal::risks::{Accept, Question};
+use crate::terminal::consent::Consent;
+use crate::terminal::risks::Question;
 use crate::terminal::table::clean;
 use crate::terminal::{output, progress};
 
@@ -94,11 +95,11 @@ impl StackClient {
     /// Shows the plan's risks, and asks once. Returns the query of the deploy. The plan has been shown.
     pub(crate) fn confirm(
         plan: &StackPlan,
-        accept: &Accept,
+        yes: Consent,
         question: &Question<'_>,
         query: &str,
     ) -> Result<String, Failure> {
-        let confirmation = accept.confirm(question, &plan.risks())?;
+        let confirmation = yes.confirm_risks(question, &plan.risks())?;
         let mut query = format!("{query}&{}", confirmation.query());
         if let Some(id) = plan.id.as_ref().filter(|_| confirmation.was_asked) {
             query = format!("{query}&plan={id}");

@@ -59,7 +59,7 @@ pub(crate) async fn run(arguments: &Arguments) -> Result<(), Failure> {
         return output::line("This was a dry run. Nothing was changed.");
     }
     encryption
-        .confirm(&plan, !options.yes)
+        .confirm(&plan, !options.yes.is_given())
         .map_err(report::unchanged)?;
     plan.confirm(options, matches!(encryption, Encryption::TurnOn))?;
     Box::pin(finish(&plan, &encryption, &operator))

@@ -5,7 +5,7 @@ use std::net::IpAddr;
 use std::path::PathBuf;
 use std::str::FromStr;
 
-use clap::Args;
+use clap::{ArgAction::SetTrue, Args};
 use ipnet::IpNet;
 use swarmer_core::config::SiteSettings;
 use swarmer_core::model::Name;
@@ -14,6 +14,7 @@ use crate::failure::Failure;
 use crate::hosts::candidate::Candidate;
 use crate::packages::Source;
 use crate::site_file;
+use crate::terminal::consent::Consent;
 
 #[derive(Args)]
 pub(super) struct SetupOptions {
@@ -36,8 +37,8 @@ pub(super) struct SetupOptions {
     #[arg(long)]
     pub(super) dry_run: bool,
     /// Do not ask for confirmation. Required when there is no terminal
-    #[arg(short, long)]
-    pub(super) yes: bool,
+    #[arg(short, long, action = SetTrue)]
+    pub(super) yes: Consent,
 }
 
 impl SetupOptions {

@@ -24,8 +24,8 @@ use crate::hosts::protocol::Setup;
 use crate::hosts::reachability::Target;
 use crate::hosts::{addresses, iptables, restoration};
 use crate::packages::VERSION;
+use crate::terminal::output;
 use crate::terminal::table::Table;
-use crate::terminal::{consent, output};
 
 const MOVE_OLD_DATA: &str = r#"d=/var/lib/swarmer.old-$(date +%Y%m%d-%H%M%S) && mkdir -m 700 "$d" && find /var/lib/swarmer/ -mindepth 1 -maxdepth 1 -exec mv -t "$d" {} + && rm -f /var/lib/swarmer-peers/servers.json && echo "$d""#;
 
@@ -386,7 +386,7 @@ impl Plan {
         has_other_changes: bool,
     ) -> Result<(), Failure> {
         if self.has_changes() || has_other_changes {
-            consent::confirm("Make these changes", &[], options.yes, false)
+            options.yes.confirm("Make these changes", &[], false)
         } else {
             Ok(())
         }

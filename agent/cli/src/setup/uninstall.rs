@@ -3,7 +3,7 @@
 use std::cell::Cell;
 use std::time::Duration;
 
-use clap::Args;
+use clap::{ArgAction::SetTrue, Args};
 use futures_util::future::join_all;
 use swarmer_core::model::ClusterStatus;
 use swarmer_plan::membership::removal::{self, Removal};
@@ -20,7 +20,8 @@ use crate::hosts::candidate::Candidate;
 use crate::hosts::departure::{self, Departure, Departures};
 use crate::hosts::protocol::Undo;
 use crate::packages::Source;
-use crate::terminal::{consent, output};
+use crate::terminal::consent::Consent;
+use crate::terminal::output;
 
 const LEAVES_SWARM: Departure = Departure::Stop { leaves_swarm: true };
 const REQUIRE_CLI: &str = "command -v docker || { echo 'leaving the Swarm requires the docker command: install docker-cli' >&2; false; }";
@@ -44,8 +45,8 @@ pub struct Arguments {
     #[arg(long)]
     dry_run: bool,
     /// Do not ask for confirmation. Required when there is no terminal
-    #[arg(short, long)]
-    yes: bool,
+    #[arg(short, long, action = SetTrue)]
+    yes: Consent,
     #[command(flatten)]
     ssh: SshOptions,
 }
@@ -94,7 +95,7 @@ pub(crate) async fn run(arguments: &Arguments) -> Result<(), Failure> {
     if arguments.dry_run {
         return output::line("This was a dry run. Nothing was changed.");
     }
-    consent::confirm("Uninstall Swarmer", &[], arguments.yes, false)?;
+    arguments.yes.confirm("Uninstall Swarmer", &[], false)?;
     Box::pin(remove(&installations, &plan, arguments.force, limit))
         .await
         .map_err(report::unfinished)?;

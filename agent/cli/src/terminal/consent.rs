@@ -3,6 +3,7 @@
 use std::io::{self, BufRead as _, IsTerminal as _, Read as _, Write as _};
 
 use clap::Args;
+use clap::builder::{BoolValueParser, TypedValueParser as _, ValueParser, ValueParserFactory};
 
 use super::raw_mode::RawMode;
 use super::{output, progress};
@@ -10,88 +11,99 @@ use crate::failure::Failure;
 use swarmer_core::config::Secret;
 use swarmer_core::model::Impact;
 
-/// The options of commands that may cost the cluster its quorum.
-#[derive(Args)]
-pub(crate) struct Consent {
+/// A command's `--yes`, through which every confirmation goes. Flatten it for the usual help text, or declare the
+/// flag with `#[arg(long, action = SetTrue)]` and a text of its own.
+#[derive(Args, Clone, Copy)]
+pub struct Consent {
     /// Do not ask for confirmation. Required when there is no terminal
     #[arg(long)]
     yes: bool,
-    /// Proceed even though the cluster, its quorum or its Swarm will be lost. LOSS is cluster, quorum or swarm. `swarmer leave` also accepts images and containers, and with any LOSS does not wait for stopping containers
-    #[arg(long, value_name = "LOSS")]
-    force: Option<String>,
+}
+
+impl ValueParserFactory for Consent {
+    type Parser = ValueParser;
+
+    fn value_parser() -> ValueParser {
+        BoolValueParser::new().map(|yes| Self { yes }).into()
+    }
 }
 
 impl Consent {
-    pub(crate) fn force(&self) -> Option<&str> {
-        self.force.as_deref()
+    pub(crate) const GIVEN: Self = Self { yes: true };
+    pub(crate) const NOT_GIVEN: Self = Self { yes: false };
+
+    pub(crate) fn is_given(self) -> bool {
+        self.yes
     }
 
-    /// Shows what `act` costs and asks; returns the query that accepts the price.
-    pub(crate) fn to(&self, act: &str, impact: &Impact, json: bool) -> Result<String, Failure> {
-        let Some(loss) = &impact.loses else {
-            confirm(act, &impact.costs, self.yes, json)?;
-            return Ok(String::new());
-        };
-        if self.force.as_ref() != Some(loss) {
+    /// Whether questions are asked: there is a terminal, and no `--yes`.
+    pub(crate) fn is_interactive(self) -> bool {
+        !self.yes && has_terminal()
+    }
+
+    /// Shows `costs` and asks whether to do `act`. A script needs `--yes`. With `json`, the costs are not printed on
+    /// standard output.
+    pub fn confirm(self, act: &str, costs: &[String], json: bool) -> Result<(), Failure> {
+        let text = together(costs);
+        if self.yes {
+            return if json {
+                Ok(())
+            } else {
+                output::raw(text.as_bytes())
+            };
+        }
+        if !has_terminal() {
+            show(&text)?;
+            return Err(Failure::new(
+                format!("nothing was changed: there is no terminal on which to confirm \"{act}\""),
+                "Add --yes to confirm.",
+            ));
+        }
+        ask(act, &text)
+    }
+
+    /// Like [`Self::confirm`], but a script continues without `--yes`.
+    pub(crate) fn confirm_if_interactive(self, act: &str, costs: &[String]) -> Result<(), Failure> {
+        if self.is_interactive() {
+            ask(act, &together(costs))?;
+        }
+        Ok(())
+    }
+
+    /// Like [`Self::confirm`], and `--force` must name what the cluster loses. Returns the query that accepts the loss.
+    pub(crate) fn confirm_loss(
+        self,
+        act: &str,
+        impact: &Impact,
+        force: &Force,
+        json: bool,
+    ) -> Result<String, Failure> {
+        if let Some(loss) = &impact.loses
+            && force.loss.as_ref() != Some(loss)
+        {
             return Err(Failure::new(
                 format!("nothing was changed. {act}? {}", impact.costs.join(" ")),
                 format!("To accept this loss, add --force {loss}."),
             ));
         }
-        confirm(act, &impact.costs, self.yes, json)?;
-        Ok(format!("?force={loss}"))
+        self.confirm(act, &impact.costs, json)?;
+        Ok(impact
+            .loses
+            .as_ref()
+            .map_or_default(|loss| format!("?force={loss}")))
     }
 }
 
-/// The option of commands that ask only in a terminal, so that scripts can run them without `--yes`.
+/// The option of commands that may cost the cluster its quorum.
 #[derive(Args)]
-pub struct Yes {
-    /// Do not ask for confirmation
-    #[arg(long)]
-    yes: bool,
-}
-
-impl Yes {
-    pub(crate) fn is_given(&self) -> bool {
-        self.yes
-    }
-
-    pub(crate) fn is_needed(&self) -> bool {
-        !self.yes && io::stdin().is_terminal()
-    }
-
-    /// Shows what `act` costs and asks, if there is a terminal to ask on.
-    pub(crate) fn to(&self, act: &str, costs: &[String]) -> Result<(), Failure> {
-        if self.is_needed() {
-            ask(act, &together(costs))
-        } else {
-            Ok(())
-        }
-    }
+pub(crate) struct Force {
+    /// Proceed even though the cluster, its quorum or its Swarm will be lost. LOSS is cluster, quorum or swarm. `swarmer leave` also accepts images and containers, and with any LOSS does not wait for stopping containers
+    #[arg(long = "force", id = "force", value_name = "LOSS")]
+    pub(crate) loss: Option<String>,
 }
 
 fn together(lines: &[String]) -> String {
     lines.iter().map(|line| format!("{line}\n")).collect()
-}
-
-/// Shows `lines` and asks whether to do `act`, unless `yes`. With `json`, the lines are not printed on standard output.
-pub fn confirm(act: &str, lines: &[String], yes: bool, json: bool) -> Result<(), Failure> {
-    let text = together(lines);
-    if yes {
-        return if json {
-            Ok(())
-        } else {
-            output::raw(text.as_bytes())
-        };
-    }
-    if !io::stdin().is_terminal() {
-        show(&text)?;
-        return Err(Failure::new(
-            format!("nothing was changed: there is no terminal on which to confirm \"{act}\""),
-            "Add --yes to confirm.",
-        ));
-    }
-    ask(act, &text)
 }
 
 fn show(text: &str) -> Result<(), Failure> {

@@ -4,8 +4,9 @@ use clap::Args;
 use swarmer_plan::risks::{Acceptance, Accepted, NotAccepted, Risk, acceptance};
 use swarmer_runtime::http_client::escape;
 
+use super::consent::Consent;
+use super::output;
 use super::table::clean;
-use super::{consent, output};
 use crate::failure::Failure;
 
 #[derive(Args, Clone, Default)]
@@ -35,29 +36,30 @@ pub(crate) struct Question<'q> {
     pub(crate) act: &'q str,
     /// The command needs a confirmation even without a risk.
     pub(crate) is_always_asked: bool,
-    pub(crate) yes: bool,
+    pub(crate) accept: &'q Accept,
 }
 
-impl Accept {
+impl Consent {
     /// Shows the risks on standard error, and asks unless the flags accept all of them.
-    pub(crate) fn confirm(
-        &self,
+    pub(crate) fn confirm_risks(
+        self,
         question: &Question<'_>,
         risks: &[Risk],
     ) -> Result<Confirmation, Failure> {
-        if question.yes || !consent::has_terminal() {
-            self.require(risks, question.yes)?;
+        let accept = question.accept;
+        if !self.is_interactive() {
+            accept.require(risks, self)?;
         }
-        let is_settled = self.open_risks(risks, question.yes).is_empty()
-            && (question.yes || !question.is_always_asked);
+        let is_settled = accept.open_risks(risks, self).is_empty()
+            && (self.is_given() || !question.is_always_asked);
         for risk in risks {
             output::note(&clean(&risk.to_string()));
         }
         if !is_settled {
-            consent::confirm(question.act, &[], false, false)?;
+            self.confirm(question.act, &[], false)?;
         }
         let mut accepted = Accepted::of(risks);
-        accepted.0.extend(self.codes.iter().cloned());
+        accepted.0.extend(accept.codes.iter().cloned());
         Ok(Confirmation {
             accepted,
             was_asked: !is_settled,
@@ -66,24 +68,26 @@ impl Accept {
 
     /// For a request without a dry run. `send` gets the query parameter, and is repeated after a confirmation.
     pub(crate) async fn send<T>(
-        &self,
+        self,
         act: &str,
-        yes: bool,
+        accept: &Accept,
         send: impl AsyncFn(String) -> Result<T, Failure>,
     ) -> Result<T, Failure> {
         let question = Question {
             act,
             is_always_asked: false,
-            yes,
+            accept,
         };
-        match send(self.confirm(&question, &[])?.query()).await {
+        match send(self.confirm_risks(&question, &[])?.query()).await {
             Err(Failure::Risks(refusal)) => {
-                send(self.confirm(&question, &refusal.risks)?.query()).await
+                send(self.confirm_risks(&question, &refusal.risks)?.query()).await
             }
             result => result,
         }
     }
+}
 
+impl Accept {
     /// Accepts a kind of risk that another flag has asked for.
     pub(crate) fn with(&self, code: &str) -> Self {
         let codes = self.codes.iter().cloned().chain([code.to_owned()]);
@@ -93,7 +97,7 @@ impl Accept {
     }
 
     /// Fails if no flag accepts one of these risks.
-    pub(crate) fn require(&self, risks: &[Risk], yes: bool) -> Result<(), Failure> {
+    pub(crate) fn require(&self, risks: &[Risk], yes: Consent) -> Result<(), Failure> {
         match self.open_risks(risks, yes) {
             open if open.is_empty() => Ok(()),
             risks => Err(Failure::Risks(NotAccepted { risks })),
@@ -101,13 +105,16 @@ impl Accept {
     }
 
     /// The risks that no flag accepts.
-    fn open_risks(&self, risks: &[Risk], yes: bool) -> Vec<Risk> {
+    fn open_risks(&self, risks: &[Risk], yes: Consent) -> Vec<Risk> {
         let is_accepted = |risk: &&Risk| {
             self.codes.contains(&risk.code)
-                || yes && acceptance(&risk.code) == Some(Acceptance::Yes)
+                || yes.is_given() && acceptance(&risk.code) == Some(Acceptance::Yes)
         };
-        let open = risks.iter().filter(|risk| !is_accepted(risk));
-        open.cloned().collect()
+        risks
+            .iter()
+            .filter(|risk| !is_accepted(risk))
+            .cloned()
+            .collect()
     }
 }
 
@@ -122,10 +129,18 @@ mod tests {
         let risks = [HOST_DROPPED, VOLUME_REPLACED, "of_a_newer_server"];
         let risks = risks.map(|code| Risk::new(code, ""));
         for (codes, yes, open) in [
-            ("", false, "host_dropped,of_a_newer_server,volume_replaced"),
-            ("", true, "host_dropped,of_a_newer_server"),
-            ("host_dropped,of_a_newer_server", false, "volume_replaced"),
-            ("host_dropped,of_a_newer_server", true, ""),
+            (
+                "",
+                Consent::NOT_GIVEN,
+                "host_dropped,of_a_newer_server,volume_replaced",
+            ),
+            ("", Consent::GIVEN, "host_dropped,of_a_newer_server"),
+            (
+                "host_dropped,of_a_newer_server",
+                Consent::NOT_GIVEN,
+                "volume_replaced",
+            ),
+            ("host_dropped,of_a_newer_server", Consent::GIVEN, ""),
         ] {
             let codes = Vec::from_iter(Accepted::parse(codes).0);
             let left = Accept { codes }.open_risks(&risks, yes);

@@ -15,7 +15,7 @@ use std::time::Duration;
 
 use base64::Engine as _;
 use base64::prelude::BASE64_URL_SAFE_NO_PAD;
-use clap::{Args, Subcommand};
+use clap::{ArgAction::SetTrue, Args, Subcommand};
 use node_actions::NodeActions;
 use rolling::Orchestrator;
 use state_store::StateStore;
@@ -35,7 +35,7 @@ use crate::client::poll::timeout as duration;
 use crate::failure::Failure;
 use crate::packages::VERSION;
 use crate::site_file;
-use crate::terminal::consent::confirm;
+use crate::terminal::consent::Consent;
 use crate::terminal::{output, progress};
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -99,8 +99,8 @@ struct Wanted {
     #[arg(long)]
     spread: bool,
     /// Do not ask for confirmation (required without a terminal)
-    #[arg(long)]
-    yes: bool,
+    #[arg(long, action = SetTrue)]
+    yes: Consent,
 }
 
 impl Wanted {
@@ -339,7 +339,7 @@ async fn ask(
         None => "Replace",
     };
     let act = format!("{act} {count} machines of {}:{}", status.stack, status.dc);
-    confirm(&act, &lines, wanted.yes, connect.json())
+    wanted.yes.confirm(&act, &lines, connect.json())
 }
 
 /// Returns the last upgrade, or fails if another terminal is running it.

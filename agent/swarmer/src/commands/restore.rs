@@ -6,7 +6,7 @@ use swarmer_cli::client::connect::{self, Connect, DATA_DIR, NODE_CONFIG};
 use swarmer_cli::failure::Failure;
 pub(crate) use swarmer_cli::restore::Arguments;
 use swarmer_cli::restore::{LocalOptions, services};
-use swarmer_cli::terminal::{consent, output, progress};
+use swarmer_cli::terminal::{output, progress};
 use swarmer_core::config::{AdminNetwork, Config};
 use swarmer_core::model::{Role, is_public};
 use swarmer_node::restore::{Download, Installed, Machine, WorkDirectory, local_address_towards};
@@ -111,7 +111,7 @@ async fn restore_offline(
             let next = "Run the command without --dry-run and --yes. It asks before each change.";
             return Err(Failure::usage("a dry run cannot apply --site", next));
         }
-        consent::confirm(act, &[], options.yes, json)?;
+        options.yes.confirm(act, &[], json)?;
         Preparation::apply_site(&options.site)?;
     }
     let source = arguments.source()?;
@@ -148,7 +148,7 @@ async fn restore_offline(
         lines.iter().for_each(|line| output::note(line));
         return Ok(None);
     }
-    consent::confirm(arguments.question(), &lines, options.yes, json)?;
+    options.yes.confirm(arguments.question(), &lines, json)?;
     let prepare = || preparation.map_or(Ok(()), |preparation| preparation.make(&show_step));
     Box::pin(restore::install(
         download, &machine, text, prepare, &show_step,

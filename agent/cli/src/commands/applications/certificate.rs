@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
-use clap::Subcommand;
+use clap::{ArgAction::SetTrue, Subcommand};
 use serde_json::{Value, json};
 use swarmer_core::config::decode;
 use swarmer_plan::proxy::{BY_HAND, is_public, is_same_ca};
@@ -14,7 +14,7 @@ use swarmer_runtime::task::clock;
 use super::certificate_renew;
 use crate::client::connect::{self, Connect};
 use crate::failure::Failure;
-use crate::terminal::consent::Yes;
+use crate::terminal::consent::Consent;
 use crate::terminal::output;
 use crate::terminal::risks::Accept;
 use crate::terminal::table::Table;
@@ -48,8 +48,9 @@ pub enum CertificateCommand {
     Remove {
         /// The certificate's host name, as shown by `swarmer certificate ls`
         name: String,
-        #[command(flatten)]
-        yes: Yes,
+        /// Do not ask for confirmation
+        #[arg(long, action = SetTrue)]
+        yes: Consent,
     },
 }
 
@@ -104,22 +105,22 @@ pub(crate) async fn run(
         CertificateCommand::Renew(arguments) => {
             certificate_renew::run(arguments, &operator, connect.json()).await
         }
-        CertificateCommand::Remove { name, yes } => remove(&operator, name, yes).await,
+        CertificateCommand::Remove { name, yes } => remove(&operator, name, *yes).await,
     }
 }
 
 /// A script without `--yes` is not asked. The server then keeps a valid public certificate
 /// until it has been replaced.
-async fn remove(operator: &AgentClient, name: &str, yes: &Yes) -> Result<(), Failure> {
+async fn remove(operator: &AgentClient, name: &str, yes: Consent) -> Result<(), Failure> {
     let mut is_confirmed = yes.is_given();
-    if yes.is_needed() {
+    if yes.is_interactive() {
         let costs = removal_costs(
             &connect::read(operator, PROXY).await?,
             &connect::read::<Vec<Value>>(operator, CERTIFICATES).await?,
             name,
         );
         if !costs.is_empty() {
-            yes.to(&format!("Delete the certificate for {name}"), &costs)?;
+            yes.confirm_if_interactive(&format!("Delete the certificate for {name}"), &costs)?;
             is_confirmed = true;
         }
     }
@@ -225,7 +226,9 @@ async fn put(
         let path = format!("{CERTIFICATES}?{query}");
         connect::ask(operator, Request::put(&path, body.clone())).await
     };
-    connect::parse(&Box::pin(accept.send("Replace the certificate", false, send)).await?)
+    connect::parse(
+        &Box::pin(Consent::NOT_GIVEN.send("Replace the certificate", accept, send)).await?,
+    )
 }
 
 /// Stores the certificates that the server accepts, and prints a note about the others.

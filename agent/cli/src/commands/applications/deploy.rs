@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use clap::Args;
+use clap::{ArgAction::SetTrue, Args};
 use serde_json::{Value, json};
 use swarmer_compose::{ComposeFile, name_in_compose_file};
 use swarmer_plan::deploys::project::Command;
@@ -18,6 +18,7 @@ use super::{deploy_pins, up};
 use crate::client::connect::Connect;
 use crate::client::stacks::{self, Options, StackClient, Timeout};
 use crate::failure::Failure;
+use crate::terminal::consent::Consent;
 use crate::terminal::risks::{Accept, Question};
 use crate::text_file;
 
@@ -45,8 +46,8 @@ pub struct Arguments {
     #[arg(long)]
     pin: bool,
     /// Do not ask for confirmation. Required with --prune or --convert when there is no terminal
-    #[arg(long)]
-    yes: bool,
+    #[arg(long, action = SetTrue)]
+    yes: Consent,
     #[command(flatten)]
     accept: Accept,
     /// Do not wait for the result. `swarmer stack history` shows it later
@@ -121,9 +122,9 @@ async fn deploy(arguments: &Arguments, connect: &Connect<'_>) -> Result<(), Fail
             _ => format!("Deploy {name}, and remove {}", removed.join(", ")),
         },
         is_always_asked: !removed.is_empty(),
-        yes: arguments.yes,
+        accept: &arguments.accept,
     };
-    let query = StackClient::confirm(&plan, &arguments.accept, &question, &query)?;
+    let query = StackClient::confirm(&plan, arguments.yes, &question, &query)?;
     pinned.extend(plan.new_pins.iter().cloned());
     // For a deployer, the cluster pins the volumes when it sees the constraints.
     if !pinned.is_empty() && connect.restricted()?.is_none() {

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use clap::Args;
+use clap::{ArgAction::SetTrue, Args};
 use serde_json::json;
 use swarmer_plan::deploys::project::{DiscardedVolume, RemovedPreview};
 use swarmer_runtime::http_client::{AgentClient, Request, escape_path};
@@ -11,7 +11,8 @@ use crate::client::connect::{self, Connect};
 use crate::client::project::ProjectOptions;
 use crate::client::projects;
 use crate::failure::Failure;
-use crate::terminal::{consent, output, progress};
+use crate::terminal::consent::{self, Consent};
+use crate::terminal::{output, progress};
 
 /// The server waits for running backups, and for containers to stop.
 const TIMEOUT: Duration = Duration::from_mins(15);
@@ -30,8 +31,8 @@ pub struct Arguments {
     #[arg(long)]
     remove_orphans: bool,
     /// Do not ask for confirmation. Required with --volumes or --purge when there is no terminal
-    #[arg(short, long)]
-    yes: bool,
+    #[arg(short, long, action = SetTrue)]
+    yes: Consent,
 }
 
 pub(crate) async fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<(), Failure> {
@@ -42,17 +43,15 @@ pub(crate) async fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<
     };
     let client = connect.operator()?.with_timeout(TIMEOUT);
     if arguments.purge {
-        consent::confirm(
+        arguments.yes.confirm(
             &format!("Remove {name}, and delete its data and backups for good"),
             &[],
-            arguments.yes,
             connect.json(),
         )?;
     } else if arguments.project.name.is_none() && !arguments.volumes && consent::has_terminal() {
-        consent::confirm(
+        arguments.yes.confirm(
             &format!("Stop and remove all services of {name}"),
             &[],
-            arguments.yes,
             connect.json(),
         )?;
     }
@@ -122,7 +121,12 @@ async fn remove_preview(
 }
 
 /// Returns whether the stack has any volumes.
-async fn confirm(client: &AgentClient, name: &str, yes: bool, json: bool) -> Result<bool, Failure> {
+async fn confirm(
+    client: &AgentClient,
+    name: &str,
+    yes: Consent,
+    json: bool,
+) -> Result<bool, Failure> {
     let volumes = Vec::from_iter(projects::state(client, name).await?.volumes);
     if volumes.is_empty() {
         return Ok(false);
@@ -131,10 +135,9 @@ async fn confirm(client: &AgentClient, name: &str, yes: bool, json: bool) -> Res
         format!("The next deploy of {name} starts with empty volumes: {}.", volumes.join(", ")),
         "Their data is set aside on the nodes until you delete it. Their backups and keys are kept.".to_owned(),
     ];
-    consent::confirm(
+    yes.confirm(
         &format!("Remove {name} and empty its volumes"),
         &costs,
-        yes,
         json,
     )?;
     Ok(true)

@@ -4,7 +4,7 @@ mod deploy;
 mod history;
 mod import;
 
-use clap::{Args, Subcommand};
+use clap::{ArgAction::SetTrue, Args, Subcommand};
 use swarmer_plan::deploys::variables::{StoredVariables, VariableChange, is_variable_name};
 use swarmer_plan::spec::environment::Variables;
 
@@ -13,7 +13,8 @@ use super::stack::project_stack;
 use crate::client::connect::{self, Connect};
 use crate::client::projects;
 use crate::failure::Failure;
-use crate::terminal::{consent, output};
+use crate::terminal::consent::{self, Consent};
+use crate::terminal::output;
 use crate::text_file;
 
 #[derive(Args)]
@@ -34,8 +35,8 @@ enum EnvCommand {
         /// The file; `-` is standard input
         file: String,
         /// Do not ask before values are replaced. Required for that when there is no terminal
-        #[arg(short, long)]
-        yes: bool,
+        #[arg(short, long, action = SetTrue)]
+        yes: Consent,
     },
     /// Print the stored variables with their values, as an env file
     Export,
@@ -70,8 +71,8 @@ enum EnvCommand {
         /// The name of the variable
         variable: String,
         /// Do not ask for confirmation. Required when there is no terminal
-        #[arg(short, long)]
-        yes: bool,
+        #[arg(short, long, action = SetTrue)]
+        yes: Consent,
     },
     /// Keeps the parser from suggesting `set`
     #[command(hide = true)]

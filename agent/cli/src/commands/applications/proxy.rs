@@ -4,7 +4,7 @@ mod zone;
 
 use std::path::{Path, PathBuf};
 
-use clap::{Args, Subcommand};
+use clap::{ArgAction::SetTrue, Args, Subcommand};
 use ipnet::IpNet;
 use serde_json::{Value, json};
 use swarmer_plan::proxy::{SettingChange, is_public};
@@ -15,7 +15,7 @@ use super::ca_options::{self, CaOptions};
 use super::certificate::{self, CERTIFICATES, PROXY};
 use crate::client::connect::{self, Connect};
 use crate::failure::Failure;
-use crate::terminal::consent::Yes;
+use crate::terminal::consent::Consent;
 use crate::terminal::output;
 use crate::terminal::table::Table;
 
@@ -53,8 +53,9 @@ enum Act {
         no_certificates_only: bool,
         #[command(flatten)]
         ca_options: Box<CaOptions>,
-        #[command(flatten)]
-        yes: Yes,
+        /// Do not ask for confirmation
+        #[arg(long, action = SetTrue)]
+        yes: Consent,
     },
     /// Disable the proxy. Its settings and certificates are kept
     Off,
@@ -127,7 +128,7 @@ pub(crate) async fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<
             let before = connect::read(&operator, PROXY).await?;
             // The server reports an invalid CA.
             if change.check().is_ok() {
-                confirm_ca(&operator, &before, ca, yes).await?;
+                confirm_ca(&operator, &before, ca, *yes).await?;
             }
             connect::ask(&operator, Request::put(PROXY, body.to_string())).await?;
         }
@@ -170,7 +171,7 @@ async fn confirm_ca(
     operator: &AgentClient,
     proxy: &Value,
     ca: &str,
-    yes: &Yes,
+    yes: Consent,
 ) -> Result<(), Failure> {
     let in_service: Vec<Value> = connect::read(operator, CERTIFICATES).await?;
     let names = certificate::replaced_by(ca, proxy, &in_service);
@@ -185,8 +186,8 @@ async fn confirm_ca(
         costs.push(format!("Browsers do not trust certificates from {ca}."));
     }
     costs.push("The current certificates are retained until they expire, and are served again if you switch back.".to_owned());
-    if yes.is_needed() {
-        yes.to(&format!("Switch to {ca}"), &costs)
+    if yes.is_interactive() {
+        yes.confirm_if_interactive(&format!("Switch to {ca}"), &costs)
     } else {
         output::note(&costs.join("\n"));
         Ok(())

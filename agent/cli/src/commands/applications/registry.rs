@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use clap::{Args, Subcommand};
+use clap::{ArgAction::SetTrue, Args, Subcommand};
 use serde::Deserialize;
 use serde_json::{Value, json};
 use swarmer_core::model::duration;
@@ -10,7 +10,7 @@ pub(crate) use swarmer_core::model::duration::parse_with_days as age;
 
 use crate::client::connect::{self, Connect};
 use crate::failure::Failure;
-use crate::terminal::consent::Yes;
+use crate::terminal::consent::Consent;
 use crate::terminal::signals::interruptible;
 use crate::terminal::table::Table;
 use crate::terminal::{output, progress};
@@ -49,8 +49,9 @@ pub enum RegistryCommand {
         /// Delete the image even if a service uses it
         #[arg(long)]
         force: bool,
-        #[command(flatten)]
-        yes: Yes,
+        /// Do not ask for confirmation
+        #[arg(long, action = SetTrue)]
+        yes: Consent,
     },
     /// Remove old images that no service uses
     Prune {
@@ -59,8 +60,9 @@ pub enum RegistryCommand {
         /// List the images that would be removed, and remove nothing
         #[arg(long)]
         dry_run: bool,
-        #[command(flatten)]
-        yes: Yes,
+        /// Do not ask for confirmation
+        #[arg(long, action = SetTrue)]
+        yes: Consent,
     },
     /// Show or change the retention rules, by which the cluster removes old images every hour
     Policy {
@@ -75,8 +77,9 @@ pub enum PolicyChange {
     Set {
         #[command(flatten)]
         rule: Rule,
-        #[command(flatten)]
-        yes: Yes,
+        /// Do not ask for confirmation
+        #[arg(long, action = SetTrue)]
+        yes: Consent,
     },
     /// Remove a retention rule
     Rm {
@@ -118,10 +121,10 @@ pub(crate) async fn run(command: &RegistryCommand, connect: &Connect<'_>) -> Res
         }
         RegistryCommand::Rm { image, force, yes } => {
             let mut shown = Listing::default();
-            if yes.is_needed() {
+            if yes.is_interactive() {
                 shown = Listing::read(Request::get(IMAGES), connect).await?;
                 let images = named(shown.images, image);
-                confirm(&format!("Remove {image}"), &images, yes)?;
+                confirm(&format!("Remove {image}"), &images, *yes)?;
             }
             let force = if *force { "force&" } else { "" };
             let path = format!("{IMAGES}/{}?{force}", escape_path(image));
@@ -131,13 +134,13 @@ pub(crate) async fn run(command: &RegistryCommand, connect: &Connect<'_>) -> Res
         RegistryCommand::Prune { rule, dry_run, yes } => {
             let rule = rule.retention();
             let mut shown = Listing::default();
-            if *dry_run || yes.is_needed() {
+            if *dry_run || yes.is_interactive() {
                 shown = prunable(&rule, connect).await?;
             }
             let gone = if *dry_run {
                 shown.images
             } else {
-                confirm("Remove these images", &shown.images, yes)?;
+                confirm("Remove these images", &shown.images, *yes)?;
                 remove("PUT", &prune_path(&rule), shown.index, connect).await?
             };
             show(gone, "there are no old, unused images to remove", connect)
@@ -247,7 +250,7 @@ fn named(mut images: Vec<ImageSummary>, image: &str) -> Vec<ImageSummary> {
 }
 
 /// Says which images go. If none does, there is nothing to ask.
-fn confirm(act: &str, images: &[ImageSummary], yes: &Yes) -> Result<(), Failure> {
+fn confirm(act: &str, images: &[ImageSummary], yes: Consent) -> Result<(), Failure> {
     if images.is_empty() {
         return Ok(());
     }
@@ -263,7 +266,7 @@ fn confirm(act: &str, images: &[ImageSummary], yes: &Yes) -> Result<(), Failure>
         "Nodes can no longer pull a removed image, and services cannot be rolled back to it."
             .into(),
     );
-    yes.to(act, &costs)
+    yes.confirm_if_interactive(act, &costs)
 }
 
 /// Ends with `&`, so that another parameter can follow.
@@ -333,12 +336,12 @@ async fn policy(change: Option<&PolicyChange>, connect: &Connect<'_>) -> Result<
     let mut rules: Vec<Retention> = ask(connect, Request::get(POLICY)).await?;
     let (changed, new) = match change {
         Some(PolicyChange::Set { rule, yes }) => {
-            if yes.is_needed() {
+            if yes.is_interactive() {
                 let images = prunable(&rule.retention(), connect).await?.images;
                 confirm(
                     "Set this retention rule and let it remove these images within an hour",
                     &images,
-                    yes,
+                    *yes,
                 )?;
             }
             (&rule.repositories, Some(rule.retention()))

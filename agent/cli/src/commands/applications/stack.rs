@@ -16,9 +16,10 @@ use crate::client::connect::{self, Connect};
 use crate::client::project::ProjectOptions;
 use crate::client::stacks::{self, Options, StackClient, Timeout, backup_advice, explain};
 use crate::failure::Failure;
+use crate::terminal::consent::Consent;
+use crate::terminal::output;
 use crate::terminal::risks::{Accept, Question};
 use crate::terminal::table::{Table, clean};
-use crate::terminal::{consent, output};
 
 #[derive(Subcommand)]
 pub enum StackCommand {
@@ -40,9 +41,8 @@ pub enum StackCommand {
         /// The name of the stack
         #[arg(value_name = "STACK")]
         name: String,
-        /// Do not ask for confirmation. Required when there is no terminal
-        #[arg(long)]
-        yes: bool,
+        #[command(flatten)]
+        yes: Consent,
     },
 }
 
@@ -66,9 +66,8 @@ pub struct Rollback {
     /// Show what would change, and change nothing
     #[arg(long)]
     dry_run: bool,
-    /// Do not ask for confirmation. Required when there is no terminal
-    #[arg(long)]
-    yes: bool,
+    #[command(flatten)]
+    yes: Consent,
     #[command(flatten)]
     accept: Accept,
     /// Do not wait for the result. `swarmer stack history` shows it later
@@ -320,9 +319,9 @@ async fn roll_back_once(rollback: &Rollback, connect: &Connect<'_>) -> Result<()
     let question = Question {
         act: "Roll back",
         is_always_asked: true,
-        yes: rollback.yes,
+        accept: &rollback.accept,
     };
-    let query = StackClient::confirm(&plan, &rollback.accept, &question, &query)?;
+    let query = StackClient::confirm(&plan, rollback.yes, &question, &query)?;
     // Somebody may have deployed in the meantime.
     let number = plan.back_to.unwrap_or_default();
     let query = query.replacen(
@@ -339,13 +338,13 @@ async fn roll_back_once(rollback: &Rollback, connect: &Connect<'_>) -> Result<()
     stack.finish(&plan, &success).await
 }
 
-async fn remove(name: &str, yes: bool, connect: &Connect<'_>) -> Result<(), Failure> {
+async fn remove(name: &str, yes: Consent, connect: &Connect<'_>) -> Result<(), Failure> {
     let costs = [
         "All its services stop, and its networks, configs and secrets are deleted. Volumes stay on their nodes."
             .to_owned(),
         format!("For 30 days, `swarmer stack rollback {name}` can restore the stack."),
     ];
-    consent::confirm(&format!("Remove {name}"), &costs, yes, connect.json())?;
+    yes.confirm(&format!("Remove {name}"), &costs, connect.json())?;
     let path = format!("/v1/swarmer/stacks/{}", escape_path(name));
     let answer = connect::ask(&connect.operator()?, Request::delete(&path)).await?;
     let removed: Vec<String> = connect::parse(&answer)?;

@@ -27,8 +27,9 @@ use crate::client::connect::{self, Connect};
 use crate::client::project::{ProjectOptions, full_name};
 use crate::client::volumes::{environment, path, wait_for_job};
 use crate::failure::Failure;
+use crate::terminal::consent::Consent;
+use crate::terminal::output;
 use crate::terminal::table::Table;
-use crate::terminal::{consent, output};
 
 #[derive(Subcommand)]
 pub enum VolumeCommand {
@@ -46,9 +47,8 @@ pub enum VolumeCommand {
     Unpin {
         /// The name of the volume
         volume: String,
-        /// Do not ask for confirmation. Required when there is no terminal
-        #[arg(long)]
-        yes: bool,
+        #[command(flatten)]
+        yes: Consent,
     },
     /// Move a volume and its services to another node. The services stop only for the final sync
     Move {
@@ -67,9 +67,8 @@ pub enum VolumeCommand {
     Accept {
         /// The name of the node
         node: String,
-        /// Do not ask for confirmation. Required when there is no terminal
-        #[arg(long)]
-        yes: bool,
+        #[command(flatten)]
+        yes: Consent,
     },
     /// Keep a synchronous replica of a volume on a second node, so that its services fail over without losing a write
     Replicate(ReplicateArguments),
@@ -85,9 +84,8 @@ pub enum VolumeCommand {
     Release {
         /// The name of the volume
         volume: String,
-        /// Do not ask for confirmation. Required when there is no terminal
-        #[arg(long)]
-        yes: bool,
+        #[command(flatten)]
+        yes: Consent,
     },
     /// Print the restic password of a volume's backups. Store it outside the cluster
     Key {
@@ -98,9 +96,8 @@ pub enum VolumeCommand {
     Forget {
         /// The name of the volume
         volume: String,
-        /// Do not ask for confirmation. Required when there is no terminal
-        #[arg(long)]
-        yes: bool,
+        #[command(flatten)]
+        yes: Consent,
     },
 }
 
@@ -355,7 +352,12 @@ fn schedule(arguments: &BackupArguments) -> Result<String, Failure> {
     Ok(json!({ "every": every, "to": to, "before": before, "env": env }).to_string())
 }
 
-async fn forget(client: &AgentClient, volume: &str, yes: bool, json: bool) -> Result<(), Failure> {
+async fn forget(
+    client: &AgentClient,
+    volume: &str,
+    yes: Consent,
+    json: bool,
+) -> Result<(), Failure> {
     let details: VolumeDetails = connect::read(client, &path("", volume)).await?;
     let mut costs = backups::forget_effects(&details);
     let found = details.summary;
@@ -364,7 +366,7 @@ async fn forget(client: &AgentClient, volume: &str, yes: bool, json: bool) -> Re
             costs.push(format!("{service} will start with an empty volume."));
         }
     }
-    consent::confirm(&format!("Forget {volume}"), &costs, yes, json)?;
+    yes.confirm(&format!("Forget {volume}"), &costs, json)?;
     connect::ask(client, Request::delete(&path("", volume))).await?;
     let text = format!("The cluster no longer manages {volume}.");
     output::json_or_line(json, &json!({ "forgotten": volume }), &text)

@@ -14,8 +14,9 @@ use crate::client::connect::{self, Connect};
 use crate::client::poll::{self, Poll};
 use crate::client::volumes::environment;
 use crate::failure::Failure;
+use crate::terminal::consent::Consent;
+use crate::terminal::output;
 use crate::terminal::table::Table;
-use crate::terminal::{consent, output};
 
 const BACKUP: &str = "/v1/swarmer/backup";
 
@@ -44,9 +45,8 @@ pub enum BackupCommand {
     Key,
     /// Stop making off-site backups. The repository and the recovery key are kept
     Off {
-        /// Do not ask for confirmation. Required when there is no terminal
-        #[arg(long)]
-        yes: bool,
+        #[command(flatten)]
+        yes: Consent,
     },
 }
 
@@ -245,7 +245,7 @@ async fn list(client: &AgentClient, json: bool) -> Result<(), Failure> {
     Ok(())
 }
 
-async fn turn_off(client: &AgentClient, yes: bool, json: bool) -> Result<(), Failure> {
+async fn turn_off(client: &AgentClient, yes: Consent, json: bool) -> Result<(), Failure> {
     let to = details(client).await?.summary.to;
     if !to.is_empty() {
         let effects = [
@@ -253,7 +253,7 @@ async fn turn_off(client: &AgentClient, yes: bool, json: bool) -> Result<(), Fai
                 .to_owned(),
             format!("The backups in {to} stay, and `swarmer backup key` still prints their key."),
         ];
-        consent::confirm("Turn off the off-site backup", &effects, yes, json)?;
+        yes.confirm("Turn off the off-site backup", &effects, json)?;
     }
     connect::ask(client, Request::delete(BACKUP)).await?;
     output::json_or_line(json, &json!({ "to": "" }), "The off-site backup is off.")

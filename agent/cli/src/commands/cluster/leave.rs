@@ -6,7 +6,7 @@ use serde_json::json;
 use crate::client::cluster_status;
 use crate::client::connect::{self, Connect};
 use crate::failure::Failure;
-use crate::terminal::consent::Consent;
+use crate::terminal::consent::{Consent, Force};
 use crate::terminal::output;
 use swarmer_core::model::Impact;
 use swarmer_runtime::http_client::Request;
@@ -20,14 +20,17 @@ pub struct Arguments {
     #[arg(value_name = "NODE")]
     node: Option<String>,
     #[command(flatten)]
-    consent: Consent,
+    yes: Consent,
+    #[command(flatten)]
+    force: Force,
 }
 
 pub(crate) async fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<(), Failure> {
     // Any other value has no effect.
     let force = arguments
-        .consent
-        .force()
+        .force
+        .loss
+        .as_deref()
         .filter(|loss| LOSSES.contains(loss));
     let client = match (&arguments.node, connect.is_from_outside()) {
         (Some(node), true) => cluster_status::connect_to(node, connect).await?,
@@ -59,7 +62,9 @@ pub(crate) async fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<
         ));
     }
     let act = format!("Make {name} leave the cluster permanently");
-    let accepted = arguments.consent.to(&act, &impact, connect.json())?;
+    let accepted = arguments
+        .yes
+        .confirm_loss(&act, &impact, &arguments.force, connect.json())?;
     // A graver loss than the real one must not make the node abandon its volumes or images.
     let query = match (force, &impact.loses) {
         (Some("images"), None) => "?force=images",

@@ -1,13 +1,13 @@
 //! `swarmer members`.
 
-use clap::{Args, Subcommand};
+use clap::{ArgAction::SetTrue, Args, Subcommand};
 use serde_json::{Value, json};
 
 use crate::client::cluster_status;
 use crate::client::connect::{self, Connect};
 use crate::failure::Failure;
 use crate::setup::add;
-use crate::terminal::consent::{Consent, confirm};
+use crate::terminal::consent::{Consent, Force};
 use crate::terminal::output;
 use crate::terminal::status_text;
 use crate::terminal::table::Table;
@@ -39,7 +39,9 @@ enum Act {
         /// Name or ID of the node to remove
         name: String,
         #[command(flatten)]
-        consent: Consent,
+        yes: Consent,
+        #[command(flatten)]
+        force: Force,
     },
     /// Set the number of voting servers.
     ///
@@ -49,15 +51,15 @@ enum Act {
         /// Number of voting servers, from 1 to 9; an odd number is recommended
         voters: u32,
         /// Do not ask for confirmation (required without a terminal)
-        #[arg(long)]
-        yes: bool,
+        #[arg(long, action = SetTrue)]
+        yes: Consent,
     },
 }
 
 pub(crate) async fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<(), Failure> {
     match &arguments.act {
         Some(Act::Add(arguments)) => Box::pin(add::add(arguments, connect)).await,
-        Some(Act::Remove { name, consent }) => remove(name, consent, connect).await,
+        Some(Act::Remove { name, yes, force }) => remove(name, *yes, force, connect).await,
         Some(Act::Expect { voters, yes }) => expect(*voters, *yes, connect).await,
         None => list(&connect.to(arguments.of.as_ref())).await,
     }
@@ -86,25 +88,30 @@ async fn list(connect: &Connect<'_>) -> Result<(), Failure> {
     output::raw(table.render().as_bytes())
 }
 
-async fn remove(name: &str, consent: &Consent, connect: &Connect<'_>) -> Result<(), Failure> {
+async fn remove(
+    name: &str,
+    yes: Consent,
+    force: &Force,
+    connect: &Connect<'_>,
+) -> Result<(), Failure> {
     let path = format!("/v1/swarmer/members/remove/{}", escape_path(name));
     let client = connect.operator()?;
     let impact: Impact = connect::read(&client, &path).await?;
     let name = &impact.node;
     let act = format!("Remove {name} from the cluster");
-    let accepted = consent.to(&act, &impact, connect.json())?;
+    let accepted = yes.confirm_loss(&act, &impact, force, connect.json())?;
     connect::ask(&client, Request::put(&format!("{path}{accepted}"), "")).await?;
     let text = format!("{name} is no longer a member");
     output::json_or_line(connect.json(), &json!({"removed": name}), &text)
 }
 
-async fn expect(voters: u32, yes: bool, connect: &Connect<'_>) -> Result<(), Failure> {
+async fn expect(voters: u32, yes: Consent, connect: &Connect<'_>) -> Result<(), Failure> {
     let path = format!("/v1/swarmer/members/expect/{voters}");
     let client = connect.operator()?;
     let impact: Impact = connect::read(&client, &path).await?;
     if !impact.costs.is_empty() {
         let act = format!("Set the number of voting servers to {voters}");
-        confirm(&act, &impact.costs, yes, connect.json())?;
+        yes.confirm(&act, &impact.costs, connect.json())?;
     }
     connect::ask(&client, Request::put(&path, "")).await?;
     if connect.json() {

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use clap::Args;
+use clap::{ArgAction::SetTrue, Args};
 use serde_json::json;
 use swarmer_api::responses::Recovered;
 use swarmer_core::model::ClusterStatus;
@@ -14,7 +14,7 @@ use super::recovery_losses;
 use crate::client::connect::{self, Connect};
 use crate::client::poll::{self, Poll};
 use crate::failure::Failure;
-use crate::terminal::consent::confirm;
+use crate::terminal::consent::Consent;
 use crate::terminal::output;
 use crate::terminal::table::Table;
 
@@ -29,8 +29,8 @@ const OTHER_RECOVERY: Duration = Duration::from_secs(10);
 #[derive(Args)]
 pub struct Arguments {
     /// Confirm that the unreachable servers are gone for good. Required when there is no terminal
-    #[arg(long)]
-    yes: bool,
+    #[arg(long, action = SetTrue)]
+    yes: Consent,
     /// Show what each server has and which servers would be removed, and change nothing
     #[arg(long, conflicts_with = "yes")]
     dry_run: bool,
@@ -63,7 +63,7 @@ pub(crate) async fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<
             names.join(", ")
         ),
     };
-    confirm(&question, &describe(&plan), arguments.yes, json)?;
+    arguments.yes.confirm(&question, &describe(&plan), json)?;
     let lost: Vec<_> = plan.lost.iter().map(|server| server.node).collect();
     let request = Request::put(PATH, json!(lost).to_string());
     if let Err(failure) = connect::ask(&client, request).await {

@@ -6,7 +6,7 @@ use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use clap::Subcommand;
+use clap::{ArgAction::SetTrue, Subcommand};
 use serde_json::json;
 use swarmer_api::archive::{self, Meta};
 use swarmer_core::model::Saved;
@@ -16,7 +16,7 @@ use swarmer_runtime::http_client::Request;
 use crate::client::connect::{self, Connect};
 use crate::client::kv::count_keys;
 use crate::failure::Failure;
-use crate::terminal::consent::Yes;
+use crate::terminal::consent::Consent;
 use crate::terminal::{output, progress};
 
 const PATH: &str = "/v1/snapshot";
@@ -49,8 +49,9 @@ pub enum SnapshotCommand {
     Restore {
         /// Snapshot file to restore
         file: PathBuf,
-        #[command(flatten)]
-        yes: Yes,
+        /// Do not ask for confirmation
+        #[arg(long, action = SetTrue)]
+        yes: Consent,
     },
     /// Verify a snapshot file and summarize its contents.
     Inspect {
@@ -63,7 +64,7 @@ pub(crate) async fn run(command: &SnapshotCommand, connect: &Connect<'_>) -> Res
     match command {
         SnapshotCommand::Save { file, stale } => save(file, *stale, connect).await,
         SnapshotCommand::SaveSwarm { file } => save_swarm(file, connect).await,
-        SnapshotCommand::Restore { file, yes } => restore(file, yes, connect).await,
+        SnapshotCommand::Restore { file, yes } => restore(file, *yes, connect).await,
         SnapshotCommand::Inspect { file } => {
             let bytes = read(file)?;
             let (meta, saved) = check(file, &bytes)?;
@@ -127,11 +128,11 @@ async fn save(file: &Path, stale: bool, connect: &Connect<'_>) -> Result<(), Fai
     }
 }
 
-async fn restore(file: &Path, yes: &Yes, connect: &Connect<'_>) -> Result<(), Failure> {
+async fn restore(file: &Path, yes: Consent, connect: &Connect<'_>) -> Result<(), Failure> {
     let bytes = read(file)?;
     let (meta, saved) = check(file, &bytes)?;
     let client = connect.operator()?.with_timeout(TIMEOUT);
-    if yes.is_needed() {
+    if yes.is_interactive() {
         let present = count_keys(&client).await?;
         let costs = [
             format!(
@@ -140,7 +141,7 @@ async fn restore(file: &Path, yes: &Yes, connect: &Connect<'_>) -> Result<(), Fa
             ),
             "All locks will be released. Services registered directly in the catalog (without an agent) will be replaced by those in the snapshot.".to_owned(),
         ];
-        yes.to(&format!("Restore {}", file.display()), &costs)?;
+        yes.confirm_if_interactive(&format!("Restore {}", file.display()), &costs)?;
     }
     let client = progress::transfer("Restoring the snapshot", Some(bytes.len()), client);
     connect::ask(&client, Request::put(PATH, bytes)).await?;

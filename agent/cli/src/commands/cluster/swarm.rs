@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use clap::Subcommand;
+use clap::{ArgAction::SetTrue, Subcommand};
 use serde_json::json;
 use swarmer_core::model::{MemberStatus, MemberSummary};
 use swarmer_plan::facts;
@@ -14,7 +14,8 @@ use crate::client::cluster_status;
 use crate::client::connect::{self, Connect};
 use crate::client::poll::{self, Poll};
 use crate::failure::Failure;
-use crate::terminal::{consent, output};
+use crate::terminal::consent::Consent;
+use crate::terminal::output;
 
 const ADOPTED_WITHIN: Duration = Duration::from_secs(60);
 
@@ -29,8 +30,8 @@ pub enum SwarmCommand {
         #[arg(value_name = "NODE")]
         node: String,
         /// Do not ask for confirmation (required without a terminal)
-        #[arg(long)]
-        yes: bool,
+        #[arg(long, action = SetTrue)]
+        yes: Consent,
     },
     /// Show or set whether deploys create encrypted overlay networks.
     ///
@@ -80,15 +81,14 @@ async fn encryption(setting: Option<&str>, connect: &Connect<'_>) -> Result<(), 
     Ok(())
 }
 
-async fn adopt(node: &str, yes: bool, connect: &Connect<'_>) -> Result<(), Failure> {
-    consent::confirm(
+async fn adopt(node: &str, yes: Consent, connect: &Connect<'_>) -> Result<(), Failure> {
+    yes.confirm(
         &format!("Adopt the Swarm on {node} as the cluster's Swarm"),
         &[
             format!("All other nodes will leave the current Swarm and join the Swarm on {node}."),
             "Services, networks and secrets that exist only in the current Swarm will be lost."
                 .to_owned(),
         ],
-        yes,
         connect.json(),
     )?;
     let path = format!("/v1/swarmer/swarm/adopt/{}", escape_path(node));

@@ -5,7 +5,7 @@ mod revocation;
 use std::io::IsTerminal as _;
 use std::time::Duration;
 
-use clap::Subcommand;
+use clap::{ArgAction::SetTrue, Subcommand};
 use serde_json::{Value, json};
 use swarmer_api::responses::{CreatedToken, TokenRole, TokenSummary};
 use swarmer_core::model::grant::RestrictedRole;
@@ -20,7 +20,7 @@ use crate::client::cluster_status;
 use crate::client::connect::{self, Connect, TOKEN};
 use crate::commands::applications::registry::age;
 use crate::failure::Failure;
-use crate::terminal::consent::Yes;
+use crate::terminal::consent::Consent;
 use crate::terminal::output;
 use crate::terminal::table::Table;
 use crate::text_file;
@@ -65,8 +65,9 @@ pub enum TokenCommand {
     Rotate {
         /// Role of the new token: server, worker or operator
         role: Role,
-        #[command(flatten)]
-        yes: Yes,
+        /// Do not ask for confirmation
+        #[arg(long, action = SetTrue)]
+        yes: Consent,
     },
     /// Revoke a token.
     ///
@@ -76,8 +77,9 @@ pub enum TokenCommand {
     Revoke {
         /// ID of the token, as shown by `swarmer token list`
         id: String,
-        #[command(flatten)]
-        yes: Yes,
+        /// Do not ask for confirmation
+        #[arg(long, action = SetTrue)]
+        yes: Consent,
     },
     /// List the cluster's tokens, without their secrets.
     ///
@@ -120,18 +122,18 @@ pub(crate) async fn run(command: &TokenCommand, connect: &Connect<'_>) -> Result
                 TokenRole::Join(*role),
                 "All other tokens of this role will be",
             );
-            revocation.confirm(yes, &format!("Create a new {role} token"), cost)?;
+            revocation.confirm(*yes, &format!("Create a new {role} token"), cost)?;
             Box::pin(revocation.end_login(connect)).await?;
             make(&format!("{TOKENS}/rotate"), &json!({"Role": role}), connect).await?;
             revocation.report_remaining();
             Ok(())
         }
-        TokenCommand::Revoke { id, yes } => Box::pin(revoke(id, yes, connect)).await,
+        TokenCommand::Revoke { id, yes } => Box::pin(revoke(id, *yes, connect)).await,
         TokenCommand::List => list(connect).await,
     }
 }
 
-async fn revoke(id: &str, yes: &Yes, connect: &Connect<'_>) -> Result<(), Failure> {
+async fn revoke(id: &str, yes: Consent, connect: &Connect<'_>) -> Result<(), Failure> {
     let rows: Vec<TokenSummary> = connect::read(&connect.operator()?, ALL_TOKENS).await?;
     let revocation = Revocation::of(&rows, |row| row.id.eq_ignore_ascii_case(id));
     if let Some(role) = revocation.role() {

@@ -5,7 +5,7 @@ use std::path::Path;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use clap::{Args, Subcommand};
+use clap::{ArgAction::SetTrue, Args, Subcommand};
 use serde_json::{Value, json};
 
 use super::kv_consul::Shown;
@@ -13,7 +13,7 @@ use super::kv_export;
 use crate::client::connect::{self, Connect};
 use crate::client::kv::{KeyValue, check_applied, count_keys, found, path, put};
 use crate::failure::Failure;
-use crate::terminal::consent;
+use crate::terminal::consent::Consent;
 use crate::terminal::output;
 use crate::text_file;
 
@@ -118,8 +118,8 @@ pub struct Delete {
     #[arg(long, value_name = "INDEX", alias = "modify-index")]
     cas: Option<u64>,
     /// Do not ask for confirmation when an empty prefix deletes all keys (required without a terminal)
-    #[arg(long, requires = "recurse")]
-    yes: bool,
+    #[arg(long, requires = "recurse", action = SetTrue)]
+    yes: Consent,
     #[arg(long, hide = true)]
     as_consul: bool,
 }
@@ -297,12 +297,12 @@ fn show(answer: &Answer, json: bool, raw: bool, recurse: bool) -> Result<(), Fai
 }
 
 /// An empty prefix is every key, perhaps because a script's variable was empty.
-async fn confirm_all(client: &AgentClient, yes: bool, json: bool) -> Result<(), Failure> {
+async fn confirm_all(client: &AgentClient, yes: Consent, json: bool) -> Result<(), Failure> {
     match count_keys(client).await? {
         0 => Ok(()),
         keys => {
             let act = format!("Delete all {keys} keys of the cluster");
-            consent::confirm(&act, &[], yes, json)
+            yes.confirm(&act, &[], json)
         }
     }
 }

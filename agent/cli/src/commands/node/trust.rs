@@ -4,7 +4,7 @@ use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use clap::Args;
+use clap::{ArgAction::SetTrue, Args};
 use serde_json::json;
 
 use super::trust_plan::{self as plan, Family, Step};
@@ -12,7 +12,7 @@ use crate::client::connect::Connect;
 use crate::client::operator_files::OperatorFiles;
 use crate::failure::Failure;
 use crate::os::Os;
-use crate::terminal::consent::confirm;
+use crate::terminal::consent::Consent;
 use crate::terminal::output;
 use swarmer_runtime::pki::CertStore;
 
@@ -31,8 +31,8 @@ pub struct Arguments {
     #[arg(long)]
     undo: bool,
     /// Do not ask for confirmation (required without a terminal)
-    #[arg(long, conflicts_with = "dry_run")]
-    yes: bool,
+    #[arg(long, conflicts_with = "dry_run", action = SetTrue)]
+    yes: Consent,
     /// Port of the cluster's image registry
     #[arg(long, value_name = "PORT", default_value_t = 5000)]
     registry_port: u16,
@@ -83,7 +83,9 @@ pub(crate) fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<(), Fa
         return Err(needs_root(arguments, &files));
     }
     let lines: Vec<String> = summary.lines().map(str::to_owned).collect();
-    confirm("Apply these changes", &lines, arguments.yes, connect.json())?;
+    arguments
+        .yes
+        .confirm("Apply these changes", &lines, connect.json())?;
     for step in &plan.steps {
         step.apply(&ca)
             .map_err(|error| Failure::file("change", step.file.display(), error))?;

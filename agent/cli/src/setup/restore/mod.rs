@@ -19,6 +19,7 @@ use super::ssh::SshOptions;
 use crate::client::connect::NODE_CONFIG;
 use crate::failure::Failure;
 use crate::hosts::protocol::BackupSource;
+use crate::terminal::consent::Consent;
 
 #[derive(Args)]
 pub struct Arguments {
@@ -180,7 +181,7 @@ pub struct LocalOptions<'a> {
     pub config: &'a Path,
     pub name: Option<&'a str>,
     pub dry_run: bool,
-    pub yes: bool,
+    pub yes: Consent,
 }
 
 fn still_running(server: &str) -> Failure {

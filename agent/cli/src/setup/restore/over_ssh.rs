@@ -20,7 +20,7 @@ use crate::setup::operator::{self, Operator};
 use crate::setup::plan::{Existing, Part, Plan, Survey};
 use crate::setup::proof::{DEFAULT_REGISTRY_PORT, Manager, Proof};
 use crate::setup::{report, wait};
-use crate::terminal::{consent, output, table};
+use crate::terminal::{output, table};
 
 /// The findings that a restore waits for, besides those about its nodes. The others are about applications.
 const OF_THE_CLUSTER: [&str; 5] = [
@@ -76,7 +76,10 @@ pub(super) async fn run(arguments: &Arguments) -> Result<(), Failure> {
             lines.join("\n")
         ));
     }
-    consent::confirm(arguments.question(), &lines, arguments.setup.yes, false)?;
+    arguments
+        .setup
+        .yes
+        .confirm(arguments.question(), &lines, false)?;
     let finished = Box::pin(restoration.finish(&operator)).await;
     services::verdict(&finished.map_err(report::unfinished)?, false)
 }
@@ -116,7 +119,7 @@ async fn read_backup(
                 "Run the command without --dry-run and --yes. It asks before each change.",
             ));
         }
-        consent::confirm(&act, &[], arguments.setup.yes, false)?;
+        arguments.setup.yes.confirm(&act, &[], false)?;
         let setup = Setup {
             config: String::new(),
             stack: String::new(),

@@ -1,6 +1,6 @@
 //! Sends a change of variables to the cluster, and follows its deploy.
 
-use clap::Args;
+use clap::{ArgAction::SetTrue, Args};
 use serde_json::json;
 use swarmer_plan::deploys::variable_history::RevisionSummary;
 use swarmer_plan::deploys::variables::{
@@ -14,8 +14,9 @@ use crate::client::connect::Connect;
 use crate::client::projects;
 use crate::client::stacks::{Options, StackClient, Timeout};
 use crate::failure::Failure;
+use crate::terminal::consent::Consent;
+use crate::terminal::output;
 use crate::terminal::risks::{Accept, Question};
-use crate::terminal::{consent, output};
 
 #[derive(Args)]
 pub(super) struct DeployOptions {
@@ -26,8 +27,8 @@ pub(super) struct DeployOptions {
     #[arg(long)]
     dry_run: bool,
     /// Do not ask before an undo, if a removed variable is in use, if a change made with Docker is undone, or if the stack's name looks like a typo
-    #[arg(short, long)]
-    yes: bool,
+    #[arg(short, long, action = SetTrue)]
+    yes: Consent,
     #[command(flatten)]
     accept: Accept,
     /// If the deploy fails, undo the change, unless a job has run or a changed service has a volume
@@ -93,11 +94,10 @@ pub(super) async fn run(
     for doubt in &doubts {
         output::note(&format!("warning: {doubt}"));
     }
-    if !doubts.is_empty() && !options.yes && !connect.json() && consent::has_terminal() {
-        consent::confirm(
+    if !doubts.is_empty() && !connect.json() && options.yes.is_interactive() {
+        options.yes.confirm(
             &format!("Store the variables for {stack} anyway"),
             &[],
-            false,
             false,
         )?;
     }
@@ -105,9 +105,9 @@ pub(super) async fn run(
     let question = Question {
         act: "Deploy the change anyway",
         is_always_asked: false,
-        yes: options.yes,
+        accept: &options.accept,
     };
-    let query = StackClient::confirm(&plan, &options.accept, &question, &query)?;
+    let query = StackClient::confirm(&plan, options.yes, &question, &query)?;
     let plan = client.begin(&query, &body).await.map_err(|failure| match failure {
         Failure::Refused { status: ..500, .. } | Failure::Risks(_) => failure,
         failure => Failure::Advised(
@@ -134,7 +134,7 @@ fn confirm(
     change: &Change,
     plan: &StackPlan,
     undone: &[String],
-    yes: bool,
+    yes: Consent,
     json: bool,
 ) -> Result<(), Failure> {
     let (act, mut costs, removes) = match change {
@@ -166,7 +166,7 @@ fn confirm(
     if costs.is_empty() {
         return Ok(());
     }
-    consent::confirm(&act, &costs, yes, json)
+    yes.confirm(&act, &costs, json)
 }
 
 fn success(stack: &str, plan: &StackPlan) -> String {

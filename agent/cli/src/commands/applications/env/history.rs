@@ -10,8 +10,9 @@ use super::joined;
 use crate::client::connect::{self, Connect};
 use crate::client::projects;
 use crate::failure::Failure;
+use crate::terminal::consent::Consent;
+use crate::terminal::output;
 use crate::terminal::table::{Table, clean};
-use crate::terminal::{consent, output};
 
 /// The newest revision is first.
 pub(super) async fn read(
@@ -105,7 +106,7 @@ pub(super) async fn forget(
     connect: &Connect<'_>,
     stack: &str,
     variable: &str,
-    yes: bool,
+    yes: Consent,
 ) -> Result<(), Failure> {
     connect.require_operator("changing variables")?;
     let revisions = read(connect, stack).await?;
@@ -121,7 +122,7 @@ pub(super) async fn forget(
     let cost =
         format!("The changes of {variable} can no longer be undone. Its present value stays.");
     let act = format!("Delete the earlier values of {variable}");
-    consent::confirm(&act, &[cost], yes, connect.json())?;
+    yes.confirm(&act, &[cost], connect.json())?;
     let path = format!(
         "{}?variable={}",
         projects::history_path(stack),

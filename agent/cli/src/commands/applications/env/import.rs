@@ -12,14 +12,15 @@ use crate::client::connect::Connect;
 use crate::client::projects;
 use crate::client::stacks::Options;
 use crate::failure::Failure;
-use crate::terminal::{consent, output};
+use crate::terminal::consent::Consent;
+use crate::terminal::output;
 use crate::text_file;
 
 pub(super) async fn run(
     connect: &Connect<'_>,
     stack: &str,
     file: &str,
-    yes: bool,
+    yes: Consent,
 ) -> Result<(), Failure> {
     connect.require_operator("changing variables")?;
     let text = text_file::input_within(file, text_file::PROJECT_FILE_LIMIT)?;
@@ -58,10 +59,9 @@ pub(super) async fn run(
         ),
     ] {
         if !names.is_empty() {
-            consent::confirm(
+            yes.confirm(
                 &format!("Import it into {stack}"),
                 &[format!("{file} {cost} {names}.")],
-                yes,
                 connect.json(),
             )?;
         }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use clap::Args;
+use clap::{ArgAction::SetTrue, Args};
 use serde_json::json;
 use swarmer_api::swarm::ServiceOverview;
 use swarmer_plan::deploys::verdict::DEFAULT_TIMEOUT;
@@ -30,6 +30,7 @@ use crate::client::connect::{self, Connect};
 use crate::client::poll::{self, Poll};
 use crate::client::project::ProjectOptions;
 use crate::failure::Failure;
+use crate::terminal::consent::Consent;
 use crate::terminal::output;
 use crate::terminal::risks::{Accept, Confirmation, Question};
 use crate::terminal::signals::{Signals, ended_by};
@@ -46,8 +47,8 @@ pub(super) struct Options {
     #[command(flatten)]
     pub(super) project: ProjectOptions,
     /// Do not ask for confirmation
-    #[arg(short, long)]
-    yes: bool,
+    #[arg(short, long, action = SetTrue)]
+    yes: Consent,
     #[command(flatten)]
     accept: Accept,
     /// Do not wait for the result
@@ -241,9 +242,9 @@ pub(super) fn confirm(
     let question = Question {
         act,
         is_always_asked: false,
-        yes: options.yes,
+        accept: &options.accept,
     };
-    let mut confirmation = options.accept.confirm(&question, risks)?;
+    let mut confirmation = options.yes.confirm_risks(&question, risks)?;
     // Services that share a volume may start together, but the server gets their requests one at a time.
     if changes > 1 {
         confirmation.accepted.0.insert(WRITER_ADDED.to_owned());

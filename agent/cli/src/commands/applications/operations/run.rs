@@ -6,7 +6,7 @@ mod volumes;
 use std::cell::Cell;
 use std::time::Duration;
 
-use clap::Args;
+use clap::{ArgAction::SetTrue, Args};
 use serde_json::{Value, json};
 use swarmer_plan::operations::run::mounts::Mount;
 use swarmer_plan::operations::run::{MainProcess, Overrides, SHELL};
@@ -26,8 +26,9 @@ use super::services::{Container, Services, post};
 use crate::client::connect::Connect;
 use crate::client::project::ProjectOptions;
 use crate::failure::Failure;
+use crate::terminal::consent::Consent;
 use crate::terminal::signals::{Signals, ended_by};
-use crate::terminal::{consent, output, progress};
+use crate::terminal::{output, progress};
 
 /// The time that the command has to exit after a signal. A second signal ends it at once.
 const GRACE: Duration = Duration::from_secs(10);
@@ -48,8 +49,8 @@ pub struct Arguments {
     #[arg(long, alias = "build")]
     from_project: bool,
     /// Do not ask for confirmation
-    #[arg(short, long)]
-    yes: bool,
+    #[arg(short, long, action = SetTrue)]
+    yes: Consent,
     /// Accepted for compatibility with Compose: the container is always removed
     #[arg(long = "rm")]
     _rm: bool,
@@ -113,8 +114,10 @@ pub(crate) async fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<
     let deployed = deployed.find(|spec| SpecView(spec).name() == ServiceView(service).name());
     let mut risks = Vec::from_iter(deployed.and_then(start_check::missing_data));
     risks.extend(command.runner.plan.risk());
-    if !risks.is_empty() && !arguments.yes {
-        consent::confirm("Run it anyway", &risks, false, connect.json())?;
+    if !risks.is_empty() && !arguments.yes.is_given() {
+        arguments
+            .yes
+            .confirm("Run it anyway", &risks, connect.json())?;
     }
     if arguments.process.detach {
         return Box::pin(command.detach(connect.json())).await;

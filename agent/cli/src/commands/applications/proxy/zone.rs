@@ -10,7 +10,8 @@ use super::Table;
 use crate::client::cluster_status;
 use crate::client::connect::{self, Connect};
 use crate::failure::Failure;
-use crate::terminal::{consent, output};
+use crate::terminal::consent::Consent;
+use crate::terminal::output;
 
 const PATH: &str = "/v1/swarmer/entry-zone";
 
@@ -32,9 +33,8 @@ enum Act {
     },
     /// Stop answering for the zone
     Rm {
-        /// Do not ask for confirmation. Required when there is no terminal
-        #[arg(long)]
-        yes: bool,
+        #[command(flatten)]
+        yes: Consent,
     },
 }
 
@@ -57,7 +57,7 @@ pub(super) async fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<
         }
         (Some(Act::Rm { yes }), Some(old)) => {
             let costs = [format!("All names in {} stop resolving, unless you have replaced its NS records with A records.", old.name), "Without Swarmer's firewall, first close port 53, or strangers can read the cluster's internal names.".to_owned()];
-            consent::confirm("Remove the zone", &costs, *yes, connect.json())?;
+            yes.confirm("Remove the zone", &costs, connect.json())?;
             connect::ask(&client, Request::delete(PATH)).await?;
             zone = None;
         }

@@ -19,7 +19,7 @@ mod source_data;
 
 use std::path::Path;
 
-use clap::Args;
+use clap::{ArgAction::SetTrue, Args};
 use serde_json::json;
 use swarmer_compose::{LoadedProject, Translation};
 use swarmer_plan::deploys::project::{Command, UpRequest};
@@ -38,9 +38,10 @@ use crate::client::project::ProjectOptions;
 use crate::client::stacks::{self, Options, StackClient, Timeout, refuse};
 use crate::failure::Failure;
 use crate::os::Os;
+use crate::terminal::consent::Consent;
+use crate::terminal::output;
 use crate::terminal::risks::{Accept, Question};
 use crate::terminal::table::clean;
-use crate::terminal::{consent, output};
 
 #[derive(Args)]
 pub struct Arguments {
@@ -72,8 +73,8 @@ pub struct Arguments {
     #[arg(short, long)]
     verbose: bool,
     /// Ask no questions, and confirm --convert, replaced volumes, missing data and missing inputs. Pipelines are safer without it. Ports are still published only with --publish
-    #[arg(short, long)]
-    yes: bool,
+    #[arg(short, long, action = SetTrue)]
+    yes: Consent,
     #[command(flatten)]
     accept: Accept,
     /// Refuse a risk that only --accept accepts, instead of asking. With --dry-run, fail if there is one
@@ -142,7 +143,7 @@ async fn deploy(arguments: &Arguments, connect: &Connect<'_>) -> Result<(), Fail
     // The server refuses such a stack, and the plan shows what a conversion would change.
     let is_refused = session.state.command == Some(Command::Deploy) && !arguments.convert;
     let dry_run = arguments.dry_run || is_refused;
-    let may_ask = !(dry_run || arguments.yes || connect.json()) && consent::has_terminal();
+    let may_ask = !dry_run && !connect.json() && arguments.yes.is_interactive();
     let (first, ca) = arguments.choices.settle(&mut session, may_ask, dry_run)?;
     let images = images::prepare(connect, &mut session, &first, &arguments.build, dry_run);
     let images = Box::pin(images).await?;
@@ -188,7 +189,7 @@ async fn deploy(arguments: &Arguments, connect: &Connect<'_>) -> Result<(), Fail
         ));
     }
     if arguments.strict {
-        accept.require(&plan.risks(), true)?;
+        accept.require(&plan.risks(), Consent::GIVEN)?;
     }
     if dry_run {
         return stack.end_dry_run(&plan);
@@ -197,9 +198,9 @@ async fn deploy(arguments: &Arguments, connect: &Connect<'_>) -> Result<(), Fail
     let question = Question {
         act: &format!("Deploy {} anyway", session.project.name),
         is_always_asked: false,
-        yes: arguments.yes,
+        accept: &accept,
     };
-    let query = StackClient::confirm(&plan, &accept, &question, query)?;
+    let query = StackClient::confirm(&plan, arguments.yes, &question, query)?;
     if is_operator {
         prepare_volumes(connect, &session, &translation, &data).await?;
     }

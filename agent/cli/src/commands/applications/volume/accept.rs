@@ -9,7 +9,8 @@ use crate::client::poll::{self, Poll};
 use crate::client::volumes::{path, wait_for_job};
 use crate::client::{cluster_status, connect};
 use crate::failure::Failure;
-use crate::terminal::{consent, output};
+use crate::terminal::consent::Consent;
+use crate::terminal::output;
 
 /// The node's blocked volumes, each with its copy if it has one.
 fn blocked(status: &ClusterStatus, node: &str) -> Vec<(Summary, Option<CopiedDirectory>)> {
@@ -26,7 +27,7 @@ fn blocked(status: &ClusterStatus, node: &str) -> Vec<(Summary, Option<CopiedDir
 pub(super) async fn run(
     client: &AgentClient,
     node: &str,
-    yes: bool,
+    yes: Consent,
     json: bool,
 ) -> Result<(), Failure> {
     let read = async || {
@@ -72,7 +73,7 @@ pub(super) async fn run(
         }
     }
     costs.push("A copy is only complete if Docker was stopped while it was made.".to_owned());
-    consent::confirm(&format!("Use the copies on {node}"), &costs, yes, json)?;
+    yes.confirm(&format!("Use the copies on {node}"), &costs, json)?;
     let mut done = Vec::new();
     for Summary { name, .. } in copied {
         let mut volume: Summary = connect::read(client, &path("", name)).await?;

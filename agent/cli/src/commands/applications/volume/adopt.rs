@@ -11,7 +11,8 @@ use swarmer_runtime::task::clock;
 use crate::client::connect;
 use crate::client::volumes::{environment, path};
 use crate::failure::Failure;
-use crate::terminal::{consent, output};
+use crate::terminal::consent::Consent;
+use crate::terminal::output;
 
 const KEY_VARIABLE: &str = "RESTIC_PASSWORD";
 /// The server runs several restic commands before it answers.
@@ -27,9 +28,8 @@ pub struct AdoptArguments {
     /// Pass this environment variable to restic, such as AWS_SECRET_ACCESS_KEY. Its value is stored encrypted
     #[arg(long, value_name = "NAME", value_delimiter = ',')]
     env: Vec<String>,
-    /// Do not ask for confirmation. Required when there is no terminal
-    #[arg(long)]
-    yes: bool,
+    #[command(flatten)]
+    yes: Consent,
 }
 
 pub(super) async fn run(
@@ -56,10 +56,9 @@ pub(super) async fn run(
             "The present backups of {volume} are no longer listed."
         ));
     }
-    consent::confirm(
+    arguments.yes.confirm(
         &format!("Adopt the repository for {volume}"),
         &effects,
-        arguments.yes,
         json,
     )?;
     let client = client.with_timeout(TIMEOUT);

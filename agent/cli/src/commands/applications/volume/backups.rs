@@ -13,8 +13,9 @@ use swarmer_runtime::task::clock;
 use crate::client::connect;
 use crate::client::volumes::{VOLUMES, path};
 use crate::failure::Failure;
+use crate::terminal::consent::Consent;
+use crate::terminal::output;
 use crate::terminal::table::Table;
-use crate::terminal::{consent, output};
 
 /// The other volumes that are moved, backed up and restored together with `volume`.
 pub(super) async fn companions(
@@ -79,7 +80,7 @@ pub(super) fn forget_effects(details: &VolumeDetails) -> Vec<String> {
 pub(super) async fn release(
     client: &AgentClient,
     volume: &str,
-    yes: bool,
+    yes: Consent,
     json: bool,
 ) -> Result<(), Failure> {
     let details: VolumeDetails = connect::read(client, &path("", volume)).await?;
@@ -104,10 +105,9 @@ pub(super) async fn release(
     });
     let effects: Vec<String> = expiring.chain(deleted).collect();
     if !effects.is_empty() {
-        consent::confirm(
+        yes.confirm(
             &format!("Release these backups of {volume}"),
             &effects,
-            yes,
             json,
         )?;
         connect::ask(

@@ -10,7 +10,8 @@ use crate::client::connect;
 use crate::client::poll::{self, Poll};
 use crate::client::volumes::path;
 use crate::failure::Failure;
-use crate::terminal::{consent, output};
+use crate::terminal::consent::Consent;
+use crate::terminal::output;
 
 const TIMEOUT: Duration = Duration::from_mins(5);
 const SEE_STATE: &str = "Run `swarmer volume ls` to see the state of the pinned volumes.";
@@ -72,7 +73,7 @@ async fn pinned(client: &AgentClient, volume: &str) -> Result<PinProgress, Failu
 pub(super) async fn unpin(
     client: &AgentClient,
     volume: &str,
-    yes: bool,
+    yes: Consent,
     json: bool,
 ) -> Result<(), Failure> {
     let found: Summary = connect::read(client, &path("", volume)).await?;
@@ -82,7 +83,7 @@ pub(super) async fn unpin(
     costs.extend(found.services.iter().map(|service| {
         format!("{service} loses the volume's constraint, so its next task may start on another node with an empty volume.")
     }));
-    consent::confirm(&format!("Unpin {volume}"), &costs, yes, json)?;
+    yes.confirm(&format!("Unpin {volume}"), &costs, json)?;
     connect::ask(client, Request::delete(&path("-pin", volume))).await?;
     let done = settled(client, volume).await?;
     if json {

@@ -14,7 +14,8 @@ use crate::client::connect;
 use crate::client::poll::{self, Poll};
 use crate::client::volumes::{VOLUMES, path};
 use crate::failure::Failure;
-use crate::terminal::{consent, output};
+use crate::terminal::consent::Consent;
+use crate::terminal::output;
 
 /// The limit for a volume to start, or for its resync to begin.
 const TIMEOUT: Duration = Duration::from_mins(2);
@@ -35,9 +36,8 @@ pub struct ReplicateArguments {
     /// Turn the volume back into a directory on its node
     #[arg(long, conflicts_with = "standby")]
     off: bool,
-    /// Do not ask for confirmation. Required when there is no terminal
-    #[arg(long)]
-    yes: bool,
+    #[command(flatten)]
+    yes: Consent,
 }
 
 #[derive(Args)]
@@ -46,9 +46,8 @@ pub struct PromoteArguments {
     pub(super) volume: String,
     /// The node whose replica is used
     pub(super) node: String,
-    /// Do not ask for confirmation. Required when there is no terminal
-    #[arg(long)]
-    yes: bool,
+    #[command(flatten)]
+    yes: Consent,
 }
 
 fn parse_size(text: &str) -> Result<u64, &'static str> {
@@ -161,7 +160,9 @@ pub(super) async fn run(
         ("Replicate", Request::put(&route, String::new()))
     };
     if !costs.is_empty() {
-        consent::confirm(&format!("{action} {name}"), &costs, arguments.yes, json)?;
+        arguments
+            .yes
+            .confirm(&format!("{action} {name}"), &costs, json)?;
     }
     let changed: Vec<String> = connect::parse(&connect::ask(client, request).await?)?;
     let mut done = Vec::new();
@@ -258,10 +259,9 @@ pub(super) async fn promote(
         promotion_cost(&found, replication, node, clock::unix_millis()),
         "If the other node is only cut off, it may keep accepting writes until it returns. Its replica is then set aside.".to_owned(),
     ];
-    consent::confirm(
+    yes.confirm(
         &format!("Start {volume} from the replica on {node}"),
         &costs,
-        *yes,
         json,
     )?;
     let route = format!("{}?to={}", path("-promote", volume), escape(node));

@@ -21,8 +21,9 @@ use crate::client::poll::{self, Poll};
 use crate::client::volumes::{VOLUMES, path, wait_for_job};
 use crate::client::{connect, projects};
 use crate::failure::Failure;
+use crate::terminal::consent::Consent;
+use crate::terminal::output;
 use crate::terminal::risks::Accept;
-use crate::terminal::{consent, output};
 
 #[derive(Args)]
 pub struct RestoreArguments {
@@ -45,9 +46,8 @@ pub struct RestoreArguments {
     /// Bring back the data from just before the latest restore. The current data is set aside
     #[arg(long, conflicts_with_all = ["node", "backup", "new_name"])]
     pub(super) undo: bool,
-    /// Do not ask for confirmation. Required when there is no terminal
-    #[arg(long)]
-    pub(super) yes: bool,
+    #[command(flatten)]
+    pub(super) yes: Consent,
     #[command(flatten)]
     accept: Accept,
 }
@@ -61,11 +61,11 @@ impl RestoreArguments {
         risks: &[Risk],
         json: bool,
     ) -> Result<Accepted, Failure> {
-        if self.yes || !consent::has_terminal() {
+        if !self.yes.is_interactive() {
             self.accept.require(risks, self.yes)?;
         }
         costs.extend(risks.iter().map(Risk::to_string));
-        consent::confirm(act, &costs, self.yes, json)?;
+        self.yes.confirm(act, &costs, json)?;
         Ok(Accepted::of(risks))
     }
 }
@@ -287,7 +287,7 @@ pub(super) fn undo_effects(point: &UndoPoint, group: &[Summary]) -> Vec<String> 
 async fn undo(
     client: &AgentClient,
     summary: &Summary,
-    yes: bool,
+    yes: Consent,
     json: bool,
 ) -> Result<(), Failure> {
     let volume = &summary.name;
@@ -309,10 +309,9 @@ async fn undo(
     };
     let mut group = vec![summary.clone()];
     group.extend(companions(client, volume).await?);
-    consent::confirm(
+    yes.confirm(
         &format!("Undo the restore of {volume}"),
         &undo_effects(&point, &group),
-        yes,
         json,
     )?;
     let route = format!("{}?time={}", path("-undo", volume), point.time);

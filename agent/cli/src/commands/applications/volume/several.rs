@@ -16,7 +16,7 @@ use super::{BackupArguments, ReplicateArguments, VolumeCommand, move_query, repo
 use crate::client::connect;
 use crate::client::volumes::{VOLUMES, path, wait_for_job};
 use crate::failure::Failure;
-use crate::terminal::{consent, output};
+use crate::terminal::output;
 
 /// Returns `None` if the command is about a single volume.
 pub(super) async fn run(
@@ -259,10 +259,9 @@ impl Several<'_> {
                 ));
             }
         }
-        consent::confirm(
+        arguments.yes.confirm(
             &format!("Undo the restore of stack {stack}"),
             &costs,
-            arguments.yes,
             self.json,
         )?;
         let results = self.carry_out(&route, &times).await?;

@@ -1,6 +1,6 @@
 //! `swarmer backup retention`.
 
-use clap::{Args, ValueEnum};
+use clap::{ArgAction::SetTrue, Args, ValueEnum};
 use serde_json::json;
 use swarmer_plan::volumes::{Retention, RetentionSettings};
 use swarmer_runtime::http_client::{AgentClient, Request};
@@ -8,7 +8,8 @@ use swarmer_runtime::http_client::{AgentClient, Request};
 use super::Table;
 use crate::client::connect;
 use crate::failure::Failure;
-use crate::terminal::{consent, output};
+use crate::terminal::consent::Consent;
+use crate::terminal::output;
 
 const PATH: &str = "/v1/swarmer/backup-retention";
 
@@ -29,8 +30,8 @@ pub struct Arguments {
     #[arg(long, value_name = "N", requires = "backups")]
     monthly: Option<usize>,
     /// Do not ask for confirmation. Required for a shorter retention when there is no terminal
-    #[arg(long)]
-    yes: bool,
+    #[arg(long, action = SetTrue)]
+    yes: Consent,
 }
 
 #[derive(Clone, Copy, ValueEnum)]
@@ -63,7 +64,9 @@ pub(super) async fn run(
     {
         let cost = "The next backup deletes the older ones that the new retention does not keep."
             .to_owned();
-        consent::confirm("Shorten the retention", &[cost], arguments.yes, json)?;
+        arguments
+            .yes
+            .confirm("Shorten the retention", &[cost], json)?;
     }
     if new != old {
         settings = connect::parse(

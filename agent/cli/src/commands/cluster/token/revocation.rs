@@ -4,7 +4,7 @@ use super::TOKENS;
 use crate::client::connect::{self, Connect};
 use crate::client::login;
 use crate::failure::Failure;
-use crate::terminal::consent::Yes;
+use crate::terminal::consent::Consent;
 use crate::terminal::output;
 use crate::terminal::table::clean;
 use serde_json::{Value, json};
@@ -54,14 +54,14 @@ impl<'r> Revocation<'r> {
         founding(&self.named, Role::Server).and(founding(&self.others, role))
     }
 
-    pub(super) fn confirm(&self, yes: &Yes, act: &str, cost: String) -> Result<(), Failure> {
+    pub(super) fn confirm(&self, yes: Consent, act: &str, cost: String) -> Result<(), Failure> {
         if let Some(login) = self.derived(Role::Operator) {
             output::note(&format!(
                 "The operator token {} is derived from the server token, and ends with it. Every colleague, CI job or script that has logged in with either token then needs one from `swarmer token create operator`.",
                 login.id
             ));
         }
-        yes.to(act, &[cost])
+        yes.confirm_if_interactive(act, &[cost])
     }
 
     /// Revokes the derived operator token, unless that would lock this operator out.
