@@ -22,6 +22,26 @@ use swarmer_plan::volumes::{Backup, BackupSize, RestoreChoice, Summary};
 pub const NO_LEADER: &str = "No cluster leader";
 /// The code of that response, in the header `X-Swarmer-Error`.
 pub const NO_LEADER_CODE: &str = "no_leader";
+/// The Docker Engine did not answer, or the Swarm is electing a leader.
+pub const DOCKER_UNAVAILABLE_CODE: &str = "docker_unavailable";
+pub const OUTCOME_UNKNOWN_CODE: &str = "outcome_unknown";
+pub const ANSWER_LOST_CODE: &str = "answer_lost";
+pub const NODE_BEHIND_CODE: &str = "node_behind";
+
+/// Whether an error response is caused by an election, a restart or an overload, so that a retry may succeed.
+pub fn is_transient(status: u16, code: Option<&str>) -> bool {
+    status == 503
+        || matches!(
+            code,
+            Some(
+                NO_LEADER_CODE
+                    | DOCKER_UNAVAILABLE_CODE
+                    | OUTCOME_UNKNOWN_CODE
+                    | ANSWER_LOST_CODE
+                    | NODE_BEHIND_CODE
+            )
+        )
+}
 
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]

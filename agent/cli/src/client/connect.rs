@@ -374,7 +374,10 @@ pub(crate) fn https_addresses(text: &str) -> Result<Vec<String>, Failure> {
 
 /// Sends a request. Any status but 2xx is an error.
 pub async fn ask(client: &AgentClient, request: Request<'_>) -> Result<Answer, Failure> {
-    let answer = client.send(request).await?;
+    successful(client.send(request).await?)
+}
+
+pub(crate) fn successful(answer: Answer) -> Result<Answer, Failure> {
     if answer.is_success() {
         return Ok(answer);
     }

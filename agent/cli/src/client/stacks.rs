@@ -8,6 +8,7 @@ use std::time::Duration;
 use serde_json::{Value, json};
 
 pub(crate) use self::follow::{backup_advice, explain};
+use swarmer_api::responses::is_transient;
 use swarmer_core::model::duration;
 use swarmer_plan::deploys::project::Command;
 use swarmer_plan::deploys::verdict::DEFAULT_TIMEOUT;
@@ -133,19 +134,18 @@ impl StackClient {
         let begun = clock::now();
         let mut broken = 0;
         let answer = loop {
-            let answer = connect::ask(&client, Request::put(&path, body.to_string())).await;
+            let answer = client.send(Request::put(&path, body.to_string())).await;
             let may_pass = match &answer {
-                Err(Failure::Client(ClientError::Late { .. })) => true,
+                Ok(answer) => is_transient(answer.status, answer.error_code.as_deref()),
+                Err(ClientError::Late { .. }) => true,
                 // The agent may have died during the request, or the port may be wrong.
-                Err(Failure::Client(ClientError::Broken { .. })) => {
+                Err(ClientError::Broken { .. }) => {
                     broken += 1;
                     has_answered || broken <= BROKEN_CONNECTIONS
                 }
-                Err(Failure::Client(_)) => has_answered || broken > 0,
-                Err(Failure::Refused { status, .. }) => matches!(status, 500 | 503),
-                _ => false,
+                Err(_) => has_answered || broken > 0,
             };
-            match answer {
+            match answer.map_err(Failure::from).and_then(connect::successful) {
                 Err(error) if may_pass && clock::now() - begun < RETRY_FOR => {
                     progress::set(&error.to_string());
                 }

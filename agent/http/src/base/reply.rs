@@ -8,7 +8,10 @@ use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use serde::Serialize;
 use serde_json::json;
-use swarmer_api::responses::NO_LEADER_CODE;
+use swarmer_api::responses::{
+    ANSWER_LOST_CODE, DOCKER_UNAVAILABLE_CODE, NO_LEADER_CODE, NODE_BEHIND_CODE,
+    OUTCOME_UNKNOWN_CODE,
+};
 use swarmer_cluster::store::{HttpReply, StoreError};
 use swarmer_core::model::Refusal;
 use swarmer_plan::risks::{self, NotAccepted};
@@ -166,6 +169,9 @@ pub enum Problem {
     /// 500: the request could not be carried out.
     #[error("{0}")]
     Failed(String),
+    /// 500: Docker is restarting or electing a leader. The request may have changed something.
+    #[error("{0}")]
+    DockerUnavailable(String),
     /// 501.
     #[error("{0}")]
     Unsupported(String),
@@ -209,16 +215,17 @@ impl Problem {
             Self::PlanChanged => risks::PLAN_CHANGED,
             Self::TooLarge(_) | Self::Store(StoreError::TooLarge(_)) => "too_large",
             Self::Failed(_) | Self::Disk(_) => "failed",
+            Self::DockerUnavailable(_) => DOCKER_UNAVAILABLE_CODE,
             Self::Unsupported(_) => "unsupported",
             Self::Busy => "busy",
             Self::Starting => "starting",
             Self::NoDocker(_) => NO_DOCKER_CODE,
             Self::Refused(Refusal::Full { .. }) => "storage_limit",
-            Self::Refused(Refusal::AnswerLost) => "answer_lost",
-            Self::Store(StoreError::Unknown(_)) => "outcome_unknown",
+            Self::Refused(Refusal::AnswerLost) => ANSWER_LOST_CODE,
+            Self::Store(StoreError::Unknown(_)) => OUTCOME_UNKNOWN_CODE,
             Self::Refused(_) => "refused",
             Self::Store(StoreError::NoLeader) => NO_LEADER_CODE,
-            Self::Store(StoreError::Behind { .. }) => "node_behind",
+            Self::Store(StoreError::Behind { .. }) => NODE_BEHIND_CODE,
         }
     }
 
@@ -233,9 +240,12 @@ impl Problem {
             Self::Unsupported(_) => StatusCode::NOT_IMPLEMENTED,
             Self::Busy | Self::Starting | Self::NoDocker(_) => StatusCode::SERVICE_UNAVAILABLE,
             Self::Refused(Refusal::Full { .. }) => StatusCode::INSUFFICIENT_STORAGE,
-            Self::Failed(_) | Self::Query | Self::Refused(_) | Self::Store(_) | Self::Disk(_) => {
-                StatusCode::INTERNAL_SERVER_ERROR
-            }
+            Self::Failed(_)
+            | Self::DockerUnavailable(_)
+            | Self::Query
+            | Self::Refused(_)
+            | Self::Store(_)
+            | Self::Disk(_) => StatusCode::INTERNAL_SERVER_ERROR,
         };
         let reply = match self {
             Self::Query => Reply::empty().status(status.as_u16()),
@@ -267,6 +277,8 @@ pub fn done(reply: swarmer_core::model::Reply) -> Result<bool, Problem> {
 
 #[cfg(test)]
 mod tests {
+    use swarmer_api::responses::is_transient;
+
     use super::*;
 
     #[test]
@@ -288,6 +300,30 @@ mod tests {
             (405, &b"method POST not allowed"[..])
         );
         assert_eq!(reply.headers["allow"], "OPTIONS,GET,PUT");
+    }
+
+    #[test]
+    fn clients_retry_only_transient_errors() {
+        for (problem, is_retried) in [
+            (
+                Problem::failed("cannot parse the stored stack definition"),
+                false,
+            ),
+            (Problem::failed(StoreError::NoLeader), false),
+            (Problem::bad("invalid request body"), false),
+            (StoreError::TooLarge("a record".into()).into(), false),
+            (StoreError::NoLeader.into(), true),
+            (StoreError::Unknown("timeout".into()).into(), true),
+            (StoreError::Behind { wanted: 2, have: 1 }.into(), true),
+            (Refusal::AnswerLost.into(), true),
+            (Problem::DockerUnavailable("no answer".into()), true),
+            (Problem::Starting, true),
+            (Problem::Busy, true),
+        ] {
+            let reply = problem.reply();
+            let code = reply.headers["x-swarmer-error"].to_str().ok();
+            assert_eq!(is_transient(reply.status, code), is_retried, "{problem:?}");
+        }
     }
 
     #[test]

@@ -37,8 +37,9 @@ const MAX_REQUEST_ID: usize = 64;
 impl From<DeployError> for Problem {
     fn from(error: DeployError) -> Self {
         match error {
-            // Clients try again after a status of 500.
-            DeployError::Engine(error) if error.may_pass() => Self::failed(error),
+            DeployError::Engine(error) if error.may_pass() => {
+                Self::DockerUnavailable(error.to_string())
+            }
             DeployError::Engine(error) => error.into(),
             DeployError::Superseded | DeployError::Overtaken => {
                 EngineError::of_deploy(error.to_string()).into()
