@@ -1,6 +1,6 @@
 //! `/v1/swarmer/swarm/`: the Swarm's services with their logs, and its nodes.
 
-use serde_json::json;
+use serde_json::{Value, json};
 use swarmer_compose::MAX_REPLICAS;
 use swarmer_compose::builds::platform;
 use swarmer_core::config::Secret;
@@ -10,7 +10,6 @@ use swarmer_plan::deploys::project::{PROJECTS, ProjectRecord, own_volumes};
 use swarmer_plan::health::crashes::CRASHES;
 use swarmer_plan::operations::change_check::{ChangeCheck, ServiceChange};
 use swarmer_plan::operations::run::request::{RunRequest, validate};
-use swarmer_plan::spec::views::spec_of;
 use swarmer_plan::swarm::Availability;
 use swarmer_plan::volumes::VOLUMES;
 use swarmer_plan::volumes::{VOLUMES_ANONYMOUS, lost_with_task};
@@ -118,34 +117,35 @@ fn replicas(request: &Request) -> Result<Option<i64>, Problem> {
 pub(crate) async fn check(api: Api, request: Request) -> Outcome {
     let name = name(&request)?;
     let change = change(&request)?;
-    Box::pin(check_maintainer(&api, &request, name, &change)).await?;
-    let mut check = check_change(&api, name, &change).await?;
+    let spec = spec_to_change(&api, &request, name, &change).await?;
+    let mut check = check_change(&api, name, &spec, &change).await?;
     check.warnings = Some(Vec::new());
     Ok(Reply::json(request.pretty(), &check))
 }
 
-/// Refuses a maintainer's change of another stack, and one that only an operator may make.
-async fn check_maintainer(
+/// Returns the service's specification. Refuses a maintainer's change of another stack, and one that only an operator may make.
+async fn spec_to_change(
     api: &Api,
     request: &Request,
     name: &str,
     change: &ServiceChange,
-) -> Result<(), Problem> {
-    if request.caller.grant.is_none() {
-        return Ok(());
-    }
+) -> Result<Value, Problem> {
     api.check_service(request, name).await?;
     let spec = api.parts().manager()?.inspect_service_spec(name).await?;
+    if request.caller.grant.is_none() {
+        return Ok(spec);
+    }
     let deploys = api.parts().deploys()?;
     match Box::pin(deploys.refusal_to_maintain(&spec, change)).await? {
         Some(why) => Err(Problem::Denied(format!("Permission denied: {why}"))),
-        None => Ok(()),
+        None => Ok(spec),
     }
 }
 
 async fn check_change(
     api: &Api,
     name: &str,
+    spec: &Value,
     change: &ServiceChange,
 ) -> Result<ChangeCheck, Problem> {
     let members = cluster_nodes(&api.store().state());
@@ -156,27 +156,18 @@ async fn check_change(
         ServiceChange::Restart | ServiceChange::Stop | ServiceChange::Replicas(0)
     ) {
         let status = Box::pin(super::cluster_status::cluster_status(api)).await;
-        let with_files = status
+        let with_files: Vec<_> = status
             .members
             .iter()
-            .flat_map(|member| member.reported(VOLUMES_ANONYMOUS));
-        let with_files = Vec::from_iter(with_files);
-        check.add(lost_with_task(
-            spec_of(&engine.inspect_service(name).await?),
-            &with_files,
-        ));
+            .flat_map(|member| member.reported(VOLUMES_ANONYMOUS))
+            .collect();
+        check.add(lost_with_task(spec, &with_files));
     }
     Ok(check)
 }
 
 /// Fails if the change must not be made, or has a risk that the request does not name.
-async fn admit(
-    api: &Api,
-    request: &Request,
-    name: &str,
-    change: &ServiceChange,
-) -> Result<(), Problem> {
-    let check = check_change(api, name, change).await?;
+fn admit(request: &Request, check: &ChangeCheck) -> Result<(), Problem> {
     if let Some(obstacle) = &check.refusal {
         return Err(Problem::Bad(format!(
             "{}. {}",
@@ -213,8 +204,8 @@ pub(crate) async fn create_run(api: Api, request: Request) -> Outcome {
 pub(crate) async fn update(api: Api, request: Request) -> Outcome {
     let name = name(&request)?;
     let change = change(&request)?;
-    Box::pin(check_maintainer(&api, &request, name, &change)).await?;
-    Box::pin(admit(&api, &request, name, &change)).await?;
+    let spec = spec_to_change(&api, &request, name, &change).await?;
+    admit(&request, &check_change(&api, name, &spec, &change).await?)?;
     let what = match &change {
         ServiceChange::Replicas(number) => format!("was scaled to {number} replicas"),
         ServiceChange::Image(image) => format!("was updated to image {image}"),
@@ -224,7 +215,7 @@ pub(crate) async fn update(api: Api, request: Request) -> Outcome {
         ServiceChange::Start => "was started".to_owned(),
     };
     let engine = api.parts().manager()?;
-    let writers = Box::pin(engine.writers(spec_of(&engine.inspect_service(name).await?))).await?;
+    let writers = Box::pin(engine.writers(&spec)).await?;
     Box::pin(engine.change_after(&writers, name, change)).await?;
     let subject = Subject::Service(name.to_owned());
     done(&api, &request, subject, format!("{name} {what}")).await
