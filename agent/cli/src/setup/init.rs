@@ -3,6 +3,7 @@
 use clap::Args;
 use swarmer_core::config::SiteSettings;
 use swarmer_core::model::{Name, Role};
+use swarmer_plan::swarm::free_pool;
 use swarmer_runtime::pki::Token;
 
 use super::encryption::Encryption;
@@ -69,8 +70,12 @@ pub(crate) async fn run(arguments: &Arguments) -> Result<(), Failure> {
 
 fn site_text(site: &SiteSettings) -> String {
     let mut lines = site.summary();
-    if site.address_pool.is_none() {
-        lines.push("address_pool: 10.228.0.0/14, or the nearest network that no route of the first server uses".to_owned());
+    if site.address_pool.is_none()
+        && let Some(pool) = free_pool(&[])
+    {
+        lines.push(format!(
+            "address_pool: {pool}, or the nearest network that no route of the first server uses"
+        ));
     }
     format!("Site settings:\n  {}", lines.join("\n  "))
 }
