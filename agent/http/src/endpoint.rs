@@ -19,7 +19,7 @@ use swarmer_plan::access::TokenRefusal;
 use tower_service::Service;
 
 use super::base::body::{self, BodyError};
-use super::base::{Access, Api, Caller, Problem, Reply, Request, Via, restricted};
+use super::base::{Access, Api, Caller, Problem, Reply, Request, Via, pretty, restricted};
 
 /// The default size limit of a request body. A service with all its checks is far smaller.
 const JSON_LIMIT: usize = 128 * 1024;
@@ -317,9 +317,13 @@ impl Service<HttpRequest> for Gate {
         Poll::Ready(Ok(()))
     }
 
-    fn call(&mut self, request: HttpRequest) -> Self::Future {
-        let answer = Inner::pass(&self.0, request);
-        let answer = answer.unwrap_or_else(|problem| ready(problem.into_response()).boxed());
+    fn call(&mut self, mut http: HttpRequest) -> Self::Future {
+        let is_pretty = Request::read(&mut http).is_ok_and(|request| request.query.has("pretty"));
+        let answer = match Inner::pass(&self.0, http) {
+            Ok(answer) if is_pretty => answer.then(pretty::indent_response).boxed(),
+            Ok(answer) => answer,
+            Err(problem) => ready(problem.into_response()).boxed(),
+        };
         answer.map(Ok)
     }
 }
@@ -354,11 +358,8 @@ impl Inner {
             restricted::check_query(request)?;
             // Only servers accept restricted tokens, so the request is never relayed.
             let api = gate.api.clone();
-            let pretty = request.pretty();
             let answer = answer(http, api.clone());
-            return Ok(
-                async move { restricted::mask(&api, grant, pretty, answer.await).await }.boxed(),
-            );
+            return Ok(async move { restricted::mask(&api, grant, answer.await).await }.boxed());
         }
         if request.method == "GET" && !gate.relays(request) {
             return Ok(answer(http, gate.api.clone()));

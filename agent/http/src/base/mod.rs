@@ -9,6 +9,7 @@ pub(crate) mod input;
 pub mod limits;
 pub mod logins;
 pub mod metrics;
+pub(crate) mod pretty;
 pub(crate) mod query;
 pub mod read;
 pub mod reply;

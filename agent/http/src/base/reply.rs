@@ -23,6 +23,7 @@ use swarmer_runtime::task::Chain;
 pub(crate) const JSON: &str = "application/json";
 /// The type that Go's content sniffing gives to text.
 pub(crate) const TEXT: &str = "text/plain; charset=utf-8";
+pub(crate) const ERROR_CODE: &str = "x-swarmer-error";
 /// The initial capacity of a body's buffer, which is enough for most responses.
 const USUAL_BODY: usize = 1000;
 const USUAL_HEADERS: usize = 9;
@@ -53,12 +54,16 @@ impl Reply {
         .with("content-type", TEXT)
     }
 
-    /// 200 with `value`, compact, or indented by four spaces and with a line feed at the end.
-    pub fn json(pretty: bool, value: &impl Serialize) -> Self {
+    /// 200 with `value` in compact JSON. The gate indents it for `?pretty`.
+    pub fn json(value: &impl Serialize) -> Self {
+        let mut body = Vec::with_capacity(USUAL_BODY);
+        let done = serde_json::to_writer(&mut body, value);
+        // Never an error: all keys are strings, and writing to a vector can't fail.
+        debug_assert!(done.is_ok(), "{done:?}");
         Self {
             status: 200,
             headers: HeaderMap::with_capacity(USUAL_HEADERS),
-            body: to_json(pretty, value).into(),
+            body: body.into(),
         }
         .with("content-type", JSON)
     }
@@ -124,22 +129,6 @@ impl IntoResponse for Problem {
     fn into_response(self) -> Response {
         self.reply().into_response()
     }
-}
-
-fn to_json(pretty: bool, value: &impl Serialize) -> Vec<u8> {
-    let mut out = Vec::with_capacity(USUAL_BODY);
-    let done = if pretty {
-        let four = serde_json::ser::PrettyFormatter::with_indent(b"    ");
-        let mut writer = serde_json::Serializer::with_formatter(&mut out, four);
-        let done = value.serialize(&mut writer);
-        out.push(b'\n');
-        done
-    } else {
-        serde_json::to_writer(&mut out, value)
-    };
-    // Never an error: all keys are strings, and writing to a vector can't fail.
-    debug_assert!(done.is_ok(), "{done:?}");
-    out
 }
 
 /// The API's errors. Clients compare the error texts, so nothing may be added to them.
@@ -251,11 +240,11 @@ impl Problem {
             Self::Query => Reply::empty().status(status.as_u16()),
             Self::Risks(refusal) => {
                 let body = json!({ "error": refusal.to_string(), "risks": refusal.risks });
-                Reply::json(false, &body).status(status.as_u16())
+                Reply::json(&body).status(status.as_u16())
             }
             other => Reply::text(status.as_u16(), other.to_string()),
         };
-        let reply = reply.with("x-swarmer-error", self.code());
+        let reply = reply.with(ERROR_CODE, self.code());
         match self {
             Self::Method { allowed, .. } => reply.with("allow", format!("OPTIONS,{allowed}")),
             _ => reply,
@@ -324,16 +313,5 @@ mod tests {
             let code = reply.headers["x-swarmer-error"].to_str().ok();
             assert_eq!(is_transient(reply.status, code), is_retried, "{problem:?}");
         }
-    }
-
-    #[test]
-    fn json_is_compact_unless_pretty() {
-        let value = serde_json::json!({"a": [true]});
-        assert_eq!(&Reply::json(false, &value).body[..], br#"{"a":[true]}"#);
-        let pretty = Reply::json(true, &value);
-        assert_eq!(
-            &pretty.body[..],
-            b"{\n    \"a\": [\n        true\n    ]\n}\n"
-        );
     }
 }

@@ -144,10 +144,6 @@ impl Request {
         }
     }
 
-    pub fn pretty(&self) -> bool {
-        self.query.has("pretty")
-    }
-
     /// The risks that the request names in its parameter `accept`.
     pub fn accepted(&self) -> Accepted {
         Accepted::parse(self.query.get("accept").unwrap_or_default())

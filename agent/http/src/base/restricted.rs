@@ -25,7 +25,7 @@ pub(crate) fn check_query(request: &Request) -> Result<(), Problem> {
     }
 }
 
-pub(crate) async fn mask(api: &Api, grant: Grant, pretty: bool, response: Response) -> Response {
+pub(crate) async fn mask(api: &Api, grant: Grant, response: Response) -> Response {
     let media_type = response.headers().get(CONTENT_TYPE);
     if media_type.is_none_or(|media_type| media_type != JSON) {
         return response;
@@ -46,7 +46,7 @@ pub(crate) async fn mask(api: &Api, grant: Grant, pretty: bool, response: Respon
         .response(&mut value);
     }
     head.headers.remove(CONTENT_LENGTH);
-    Response::from_parts(head, Reply::json(pretty, &value).body.into())
+    Response::from_parts(head, Reply::json(&value).body.into())
 }
 
 /// Refuses an argument with which a restricted caller could name another object of Docker's API.

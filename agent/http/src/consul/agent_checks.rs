@@ -44,7 +44,7 @@ pub async fn list(api: Api, request: Request) -> Outcome {
             .into_iter()
             .map(|row| (row.check_id.as_str(), CheckView::from(row)));
         let views: BTreeMap<_, _> = views.collect();
-        Ok(Reply::json(request.pretty(), &views))
+        Ok(Reply::json(&views))
     })
 }
 

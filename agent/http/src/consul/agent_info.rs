@@ -86,20 +86,20 @@ pub async fn members(api: Api, request: Request) -> Outcome {
         .map(|member| MemberView::new(member, dc))
         .collect();
     views.sort_by_key(|view| view.name);
-    Ok(Reply::json(request.pretty(), &views))
+    Ok(Reply::json(&views))
 }
 
-pub async fn version(request: Request) -> Outcome {
+pub async fn version() -> Outcome {
     let version = json!({
         "SHA": REVISION,
         "BuildDate": BUILD_DATE,
         "HumanVersion": format!("{CONSUL}+swarmer.{}", swarmer_cluster::VERSION),
         "FIPS": "",
     });
-    Ok(Reply::json(request.pretty(), &version))
+    Ok(Reply::json(&version))
 }
 
-pub async fn me(api: Api, request: Request) -> Outcome {
+pub async fn me(api: Api) -> Outcome {
     let node = api.node();
     let state = api.store().state();
     let member = state.member(node.id).map_or_else(
@@ -131,7 +131,7 @@ pub async fn me(api: Api, request: Request) -> Outcome {
         "Stats": stats(&api, &state),
         "Meta": {"swarmer-version": swarmer_cluster::VERSION, "swarmer-stack": node.stack},
     });
-    Ok(Reply::json(request.pretty(), &page))
+    Ok(Reply::json(&page))
 }
 
 /// For `consul info`: all values are strings.

@@ -49,7 +49,7 @@ pub async fn list(api: Api, request: Request) -> Outcome {
         view.clone()
     })?;
     let views: BTreeMap<_, _> = views.into_iter().collect();
-    Ok(Reply::json(request.pretty(), &views))
+    Ok(Reply::json(&views))
 }
 
 fn hashed(api: &Api, id: &str) -> Result<(Value, String), Problem> {
@@ -83,7 +83,7 @@ pub async fn one(api: Api, request: Request) -> Outcome {
         let again =
             waits && tokio::select! { _ = changes.changed() => true, () = &mut over => false };
         if !again {
-            return Ok(Reply::json(request.pretty(), &view).with("x-consul-contenthash", hash));
+            return Ok(Reply::json(&view).with("x-consul-contenthash", hash));
         }
     }
 }
@@ -236,7 +236,7 @@ pub async fn health_by_id(api: Api, request: Request) -> Outcome {
         let reply = if text {
             Reply::text(200, status)
         } else {
-            Reply::json(request.pretty(), &view)
+            Reply::json(&view)
         };
         Some(with_reason(reply.status(status_code(status)), status))
     });
@@ -247,7 +247,7 @@ pub async fn health_by_id(api: Api, request: Request) -> Outcome {
             let none = serde_json::json!({
                 "AggregatedStatus": "critical", "Service": null, "Checks": null
             });
-            Reply::json(request.pretty(), &none).status(404)
+            Reply::json(&none).status(404)
         };
         with_reason(missing, "critical")
     }))
@@ -269,7 +269,7 @@ pub async fn health_by_name(api: Api, request: Request) -> Outcome {
         let worst = bad
             .into_iter()
             .find(|word| views.iter().any(|v| v.aggregated_status == *word));
-        (Reply::json(request.pretty(), &views), worst)
+        (Reply::json(&views), worst)
     });
     let reply = match (worst, text) {
         (None, true) => Reply::text(404, format!("ServiceName {name} Not Found")),

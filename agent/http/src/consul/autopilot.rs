@@ -149,7 +149,7 @@ pub async fn raft_configuration(api: Api, request: Request) -> Outcome {
         "Servers": views.collect::<Vec<_>>(),
         "Index": api.store().state().members_index(),
     });
-    Ok(Reply::json(request.pretty(), &answer))
+    Ok(Reply::json(&answer))
 }
 
 /// 429 if a server is not healthy.
@@ -163,7 +163,7 @@ pub async fn health(api: Api, request: Request) -> Outcome {
         "Servers": views.collect::<Vec<_>>(),
     });
     let status = if servers.healthy() { 200 } else { 429 };
-    Ok(Reply::json(request.pretty(), &answer).status(status))
+    Ok(Reply::json(&answer).status(status))
 }
 
 pub async fn state(api: Api, request: Request) -> Outcome {
@@ -186,7 +186,7 @@ pub async fn state(api: Api, request: Request) -> Outcome {
         "Leader": ids(|server| server.leader).first().copied().unwrap_or_default(),
         "Voters": ids(|server| server.voter),
     });
-    Ok(Reply::json(request.pretty(), &answer))
+    Ok(Reply::json(&answer))
 }
 
 /// Returns Consul's autopilot settings, with values that describe Swarmer's default behaviour. They are read-only.
@@ -204,5 +204,5 @@ pub async fn configuration(api: Api, request: Request) -> Outcome {
         "CreateIndex": 1,
         "ModifyIndex": 1,
     });
-    Ok(Reply::json(request.pretty(), &answer))
+    Ok(Reply::json(&answer))
 }

@@ -10,8 +10,8 @@ use super::filter::{Shape, keep, keep_by};
 use super::views::{NodeView, ServiceNodeView, ServiceView};
 use crate::base::{Api, Outcome, Reply, Request, read};
 
-pub(crate) async fn datacenters(api: Api, request: Request) -> Outcome {
-    Ok(Reply::json(request.pretty(), &[api.node().dc.as_str()]))
+pub(crate) async fn datacenters(api: Api) -> Outcome {
+    Ok(Reply::json(&[api.node().dc.as_str()]))
 }
 
 pub(crate) async fn nodes(api: Api, request: Request) -> Outcome {
@@ -26,7 +26,7 @@ pub(crate) async fn nodes(api: Api, request: Request) -> Outcome {
         let dc = api.node().dc.as_str();
         let mut views: Vec<_> = rows.iter().map(|row| NodeView::new(row, dc)).collect();
         keep(&request, Shape::Node, &mut views)?;
-        Ok(Reply::json(request.pretty(), &views))
+        Ok(Reply::json(&views))
     };
     read(&api, &request, vec![Topic::Nodes], index, render).await
 }
@@ -64,7 +64,7 @@ pub(crate) async fn services(api: Api, request: Request) -> Outcome {
                 found.insert(name, tags.cloned().collect::<BTreeSet<_>>());
             }
         }
-        Ok(Reply::json(request.pretty(), &found))
+        Ok(Reply::json(&found))
     };
     read(&api, &request, topics, index, render).await
 }
@@ -78,7 +78,7 @@ pub(crate) async fn service(api: Api, request: Request) -> Outcome {
             .map(|instance| ServiceNodeView::new(&instance.node, &instance.service, dc))
             .collect();
         keep(&request, Shape::ServiceNode, &mut views)?;
-        Ok(Reply::json(request.pretty(), &views))
+        Ok(Reply::json(&views))
     })
     .await
 }
@@ -87,7 +87,7 @@ pub(crate) async fn service(api: Api, request: Request) -> Outcome {
 pub(crate) async fn nothing(api: Api, request: Request) -> Outcome {
     let index = |state: &State| state.catalog().services_index();
     let none: [(); 0] = [];
-    let render = |_: &State| Ok(Reply::json(request.pretty(), &none));
+    let render = |_: &State| Ok(Reply::json(&none));
     read(&api, &request, vec![Topic::Services], index, render).await
 }
 
@@ -100,13 +100,13 @@ struct NodeServices<'a, S: Serialize> {
 
 pub(crate) async fn node(api: Api, request: Request) -> Outcome {
     of_node(&api, &request, |node, services| match node {
-        None => Reply::json(request.pretty(), &()),
+        None => Reply::json(&()),
         node => {
             let services: BTreeMap<_, _> = services
                 .iter()
                 .map(|row| (row.id.as_str(), ServiceView::from(*row)))
                 .collect();
-            Reply::json(request.pretty(), &NodeServices { node, services })
+            Reply::json(&NodeServices { node, services })
         }
     })
     .await
@@ -115,7 +115,7 @@ pub(crate) async fn node(api: Api, request: Request) -> Outcome {
 pub(crate) async fn node_services(api: Api, request: Request) -> Outcome {
     of_node(&api, &request, |node, services| {
         let services: Vec<_> = services.iter().map(|row| ServiceView::from(*row)).collect();
-        Reply::json(request.pretty(), &NodeServices { node, services })
+        Reply::json(&NodeServices { node, services })
     })
     .await
 }

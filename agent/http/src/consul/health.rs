@@ -47,7 +47,7 @@ pub(crate) async fn service(api: Api, request: Request) -> Outcome {
             .map(|instance| InstanceView::new(instance, dc))
             .collect();
         keep(&request, Shape::Instance, &mut views)?;
-        Ok(Reply::json(request.pretty(), &views))
+        Ok(Reply::json(&views))
     })
     .await
 }
@@ -60,7 +60,7 @@ pub(crate) async fn checks(api: Api, request: Request) -> Outcome {
         let own = rows.filter(|check| !check.service_id.is_empty());
         let mut views: Vec<_> = own.map(|row| CheckView::from(&**row)).collect();
         keep(&request, Shape::Check, &mut views)?;
-        Ok(Reply::json(request.pretty(), &views))
+        Ok(Reply::json(&views))
     })
     .await
 }
@@ -72,7 +72,7 @@ pub(crate) async fn node(api: Api, request: Request) -> Outcome {
         let rows = state.catalog().checks_of(name);
         let mut views: Vec<_> = rows.map(|row| CheckView::from(&**row)).collect();
         keep(&request, Shape::Check, &mut views)?;
-        Ok(Reply::json(request.pretty(), &views))
+        Ok(Reply::json(&views))
     };
     read(&api, &request, vec![Topic::Checks], index, render).await
 }
@@ -96,7 +96,7 @@ pub(crate) async fn state(api: Api, request: Request) -> Outcome {
         nearest_first(&api, &request, &mut rows, |row| row.node.as_str());
         let mut views: Vec<_> = rows.iter().map(|row| CheckView::from(&***row)).collect();
         keep(&request, Shape::Check, &mut views)?;
-        Ok(Reply::json(request.pretty(), &views))
+        Ok(Reply::json(&views))
     };
     read(&api, &request, vec![Topic::Checks], index, render).await
 }

@@ -81,7 +81,7 @@ fn one(state: &State, request: &Request) -> Outcome {
         return Ok(Reply::empty().status(404));
     };
     if !request.query.has("raw") {
-        return Ok(Reply::json(request.pretty(), &[EntryView::from(&*entry)]));
+        return Ok(Reply::json(&[EntryView::from(&*entry)]));
     }
     Ok(Reply {
         body: entry.value.clone(),
@@ -99,7 +99,7 @@ fn subtree(state: &State, request: &Request) -> Outcome {
     if views.is_empty() {
         return Ok(Reply::empty().status(404));
     }
-    Ok(Reply::json(request.pretty(), &views))
+    Ok(Reply::json(&views))
 }
 
 fn keys(state: &State, request: &Request) -> Outcome {
@@ -111,7 +111,7 @@ fn keys(state: &State, request: &Request) -> Outcome {
     if keys.is_empty() && !prefix.is_empty() {
         return Ok(Reply::empty().status(404));
     }
-    Ok(Reply::json(request.pretty(), &keys))
+    Ok(Reply::json(&keys))
 }
 
 pub(crate) async fn put(api: Api, request: Request) -> Outcome {
@@ -136,7 +136,7 @@ pub(crate) async fn put(api: Api, request: Request) -> Outcome {
     } else if let Some(text) = query.get("release") {
         // An invalid id can't hold the lock.
         let Ok(session) = text.parse() else {
-            return Ok(Reply::json(request.pretty(), &false));
+            return Ok(Reply::json(&false));
         };
         KvOp::Release {
             key,
@@ -176,7 +176,7 @@ pub(crate) async fn delete(api: Api, request: Request) -> Outcome {
 
 async fn write(api: &Api, request: &Request, op: KvOp) -> Outcome {
     let yes = done(api.write(request, Op::Kv(op)).await?)?;
-    Ok(Reply::json(request.pretty(), &yes))
+    Ok(Reply::json(&yes))
 }
 
 fn no_session(text: &str) -> Problem {

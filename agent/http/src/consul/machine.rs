@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use swarmer_runtime::disk::{Space, space};
 use swarmer_runtime::task::clock;
 
-use crate::base::{Outcome, Reply, Request};
+use crate::base::{Outcome, Reply};
 
 /// Returns the file's content, or an empty string if the file cannot be read.
 fn read(path: &str) -> String {
@@ -14,7 +14,7 @@ fn read(path: &str) -> String {
     text.trim_end().to_owned()
 }
 
-pub async fn host(request: Request) -> Outcome {
+pub async fn host() -> Outcome {
     let now = clock::unix_millis();
     let uptime = Uptime::current().map_or(0, |found| found.uptime_duration().as_secs());
     let answer = json!({
@@ -32,7 +32,7 @@ pub async fn host(request: Request) -> Outcome {
         "CollectionTime": now.saturating_mul(1_000_000),
         "Errors": null,
     });
-    Ok(Reply::json(request.pretty(), &answer))
+    Ok(Reply::json(&answer))
 }
 
 /// Returns the response's `Memory` object, with sizes in bytes.

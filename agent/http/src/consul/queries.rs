@@ -70,7 +70,7 @@ async fn list(api: &Api, request: &Request, wanted: impl Fn(&PreparedQuery) -> b
         if views.is_empty() && !request.tail().is_empty() {
             Err(not_found())
         } else {
-            Ok(Reply::json(request.pretty(), &views))
+            Ok(Reply::json(&views))
         }
     };
     read(api, request, vec![Topic::Queries], index, render).await
@@ -79,7 +79,7 @@ async fn list(api: &Api, request: &Request, wanted: impl Fn(&PreparedQuery) -> b
 async fn create(api: &Api, request: &Request) -> Outcome {
     let id = QueryId(uuid::Uuid::new_v4());
     put(api, request, parse(request, id)?, true).await?;
-    Ok(Reply::json(request.pretty(), &json!({ "ID": id })))
+    Ok(Reply::json(&json!({ "ID": id })))
 }
 
 async fn put(
@@ -193,7 +193,7 @@ async fn explain(api: &Api, request: &Request, name: &str) -> Outcome {
     answer(api, request, |state| {
         let query = resolve(state, name).ok_or_else(not_found)?;
         let answer = json!({ "Query": view(&query) });
-        Ok(Reply::json(request.pretty(), &answer))
+        Ok(Reply::json(&answer))
     })
     .await
 }
@@ -226,7 +226,7 @@ async fn execute(api: &Api, request: &Request, name: &str) -> Outcome {
             "Datacenter": dc,
             "Failovers": 0,
         });
-        Ok(Reply::json(request.pretty(), &answer))
+        Ok(Reply::json(&answer))
     })
     .await
 }

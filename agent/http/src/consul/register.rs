@@ -34,7 +34,7 @@ pub(crate) async fn register(api: Api, request: Request) -> Outcome {
     drop(state);
     let op = Op::Register(Box::new(registration));
     done(api.write(&request, op).await?)?;
-    Ok(Reply::json(request.pretty(), &true))
+    Ok(Reply::json(&true))
 }
 
 pub(crate) async fn deregister(api: Api, request: Request) -> Outcome {
@@ -46,7 +46,7 @@ pub(crate) async fn deregister(api: Api, request: Request) -> Outcome {
         node,
     };
     done(api.write(&request, op).await?)?;
-    Ok(Reply::json(request.pretty(), &true))
+    Ok(Reply::json(&true))
 }
 
 /// Returns the names and ids in a registration, each with a label for error messages.

@@ -89,7 +89,7 @@ pub(crate) async fn create(api: Api, request: Request) -> Outcome {
     let op = Op::SessionCreate(Box::new(session));
     done(api.write(&request, op).await?)?;
     let created = serde_json::json!({ "ID": id });
-    Ok(Reply::json(request.pretty(), &created))
+    Ok(Reply::json(&created))
 }
 
 fn lock_delay(input: &Object) -> Result<Duration, Problem> {
@@ -147,7 +147,7 @@ pub(crate) async fn destroy(api: Api, request: Request) -> Outcome {
     if let Ok(id) = request.argument("Missing session")?.parse() {
         done(api.write(&request, Op::SessionDestroy(id)).await?)?;
     }
-    Ok(Reply::json(request.pretty(), &true))
+    Ok(Reply::json(&true))
 }
 
 pub(crate) async fn renew(api: Api, request: Request) -> Outcome {
@@ -160,7 +160,7 @@ pub(crate) async fn renew(api: Api, request: Request) -> Outcome {
         return Err(missing());
     };
     let views = [SessionView::from(&session)];
-    Ok(Reply::json(request.pretty(), &views))
+    Ok(Reply::json(&views))
 }
 
 pub(crate) async fn info(api: Api, request: Request) -> Outcome {
@@ -186,7 +186,7 @@ async fn sessions(api: &Api, request: &Request, wanted: impl Fn(&Session) -> boo
         let sessions = state.sessions();
         let found = sessions.iter().filter(|session| wanted(session));
         let views: Vec<_> = found.map(|session| SessionView::from(&**session)).collect();
-        Ok(Reply::json(request.pretty(), &views))
+        Ok(Reply::json(&views))
     };
     read(api, request, vec![Topic::Sessions], index, render).await
 }

@@ -20,7 +20,7 @@ pub(crate) fn leader_address(api: &Api, state: &State) -> String {
 pub async fn leader(api: Api, request: Request) -> Outcome {
     api.check_dc(&request)?;
     let address = leader_address(&api, &api.store().state());
-    Ok(Reply::json(request.pretty(), &address))
+    Ok(Reply::json(&address))
 }
 
 pub async fn peers(api: Api, request: Request) -> Outcome {
@@ -29,7 +29,7 @@ pub async fn peers(api: Api, request: Request) -> Outcome {
     let mut peers: Vec<_> = state.servers().map(|member| member.rpc()).collect();
     peers.sort_unstable();
     let peers: Vec<_> = peers.iter().map(ToString::to_string).collect();
-    Ok(Reply::json(request.pretty(), &peers))
+    Ok(Reply::json(&peers))
 }
 
 /// The status of a node's `serfHealth`, which follows its lease.

@@ -67,16 +67,16 @@ pub(crate) async fn run(api: Api, request: Request) -> Outcome {
             outcome.errors.extend(errors);
             outcome.errors.sort_by_key(|error| error.op);
         }
-        let reply = answer(&api, &request, &outcome);
+        let reply = answer(&api, &outcome);
         return Ok(stamp_contact(&api, options.mode, reply));
     }
     if !errors.is_empty() {
         let results = Vec::new();
-        return Ok(answer(&api, &request, &TxnOutcome { results, errors }));
+        return Ok(answer(&api, &TxnOutcome { results, errors }));
     }
     // Workers do not store keys, so their reads go through the Raft log too, which is also linearizable.
     match api.write(&request, Op::Txn(ops)).await? {
-        Committed::Txn(outcome) => Ok(answer(&api, &request, &outcome)),
+        Committed::Txn(outcome) => Ok(answer(&api, &outcome)),
         other => done(other).map(|_| Reply::empty()),
     }
 }
@@ -92,7 +92,7 @@ fn with_nulls(view: impl Serialize) -> Value {
     view
 }
 
-fn answer(api: &Api, request: &Request, outcome: &TxnOutcome) -> Reply {
+fn answer(api: &Api, outcome: &TxnOutcome) -> Reply {
     let dc = api.node().dc.as_str();
     let result = |result: &TxnResult| match result {
         TxnResult::Entry(entry) => json!({ "KV": EntryView::from(entry) }),
@@ -106,7 +106,7 @@ fn answer(api: &Api, request: &Request, outcome: &TxnOutcome) -> Reply {
         "Errors": or_null(outcome.errors.iter().map(error).collect::<Vec<_>>()),
     });
     let status = if outcome.errors.is_empty() { 200 } else { 409 };
-    Reply::json(request.pretty(), &body).status(status)
+    Reply::json(&body).status(status)
 }
 
 fn parse(api: &Api, input: &Object) -> Result<TxnOp, Wrong> {

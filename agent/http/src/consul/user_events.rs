@@ -50,7 +50,7 @@ pub(crate) async fn fire(api: Api, request: Request) -> Outcome {
         Committed::Index(index) => event.index = index,
         other => drop(done(other)?),
     }
-    Ok(Reply::json(request.pretty(), &view(&event, 0)))
+    Ok(Reply::json(&view(&event, 0)))
 }
 
 /// Returns the members that currently match the event's filters, or `None` if the event has no filter.
@@ -100,7 +100,7 @@ pub(crate) async fn list(api: Api, request: Request) -> Outcome {
     let render = |state: &State| {
         let events = state.user_events().filter(is_wanted);
         let views: Vec<_> = events.map(|event| view(event, event.index)).collect();
-        Ok(Reply::json(request.pretty(), &views))
+        Ok(Reply::json(&views))
     };
     read(&api, &request, vec![Topic::UserEvents], index, render).await
 }

@@ -134,11 +134,11 @@ impl Api {
         output: &(impl Serialize + Sync),
     ) -> Reply {
         let Some(secrets) = self.secrets_to_mask(request, stack).await else {
-            return Reply::json(request.pretty(), output);
+            return Reply::json(output);
         };
         let mut output = json!(output);
         mask_output(&secrets, &mut output);
-        Reply::json(request.pretty(), &output)
+        Reply::json(&output)
     }
 
     /// The stack's secrets. `None`: the caller may see them.

@@ -42,7 +42,7 @@ fn body<T: DeserializeOwned>(request: &Request) -> Result<T, Problem> {
     serde_json::from_slice(&request.body).map_err(|_| Problem::bad(expected))
 }
 
-fn settings(api: &Api, request: &Request, targets: &Targets) -> Reply {
+fn settings(api: &Api, targets: &Targets) -> Reply {
     let state = api.store().state();
     let describe = |name: &str, target: &Target| AlertTarget {
         name: name.to_owned(),
@@ -63,7 +63,7 @@ fn settings(api: &Api, request: &Request, targets: &Targets) -> Reply {
             .map(|target| describe(HEARTBEAT_NAME, target)),
         muted_until: Some(targets.muted_until).filter(|until| *until > clock::unix_millis()),
     };
-    Reply::json(request.pretty(), &settings)
+    Reply::json(&settings)
 }
 
 /// Edits the targets, records a change as an event, and responds with the new settings.
@@ -85,18 +85,14 @@ async fn change(
     if changed {
         record_event(api, request, event).await;
     }
-    Ok(settings(api, request, &targets))
+    Ok(settings(api, &targets))
 }
 
 pub(crate) async fn show(api: Api, request: Request) -> Outcome {
     api.parts().authority()?;
     let mode = prepare_read(&api, &request).await?;
     let (targets, _) = TARGETS.read_or_default(&api.store().state())?;
-    Ok(stamp_contact(
-        &api,
-        mode,
-        settings(&api, &request, &targets),
-    ))
+    Ok(stamp_contact(&api, mode, settings(&api, &targets)))
 }
 
 pub(crate) async fn add(api: Api, request: Request) -> Outcome {
@@ -199,7 +195,7 @@ pub(crate) async fn test(api: Api, request: Request) -> Outcome {
         others,
         untested: untested.unwrap_or_default(),
     };
-    Ok(Reply::json(request.pretty(), &results))
+    Ok(Reply::json(&results))
 }
 
 /// Connects to each alert target and to the off-site repository, without sending or storing anything.
@@ -235,5 +231,5 @@ pub(crate) async fn check_connections(api: Api, request: Request) -> Outcome {
     };
     let (targets, repository) = tokio::join!(join_all(checks), repository);
     let failed: Vec<_> = targets.into_iter().flatten().chain(repository).collect();
-    Ok(Reply::json(request.pretty(), &failed))
+    Ok(Reply::json(&failed))
 }

@@ -23,11 +23,7 @@ pub(crate) async fn list(api: Api, request: Request) -> Outcome {
     let state = api.store().state();
     let entries = tokio::task::spawn_blocking(move || storage::list(&state, &backlog, &filter));
     let entries = entries.await.map_err(Problem::failed)??;
-    Ok(stamp_contact(
-        &api,
-        mode,
-        Reply::json(request.pretty(), &entries),
-    ))
+    Ok(stamp_contact(&api, mode, Reply::json(&entries)))
 }
 
 fn filter(request: &Request) -> Result<Filter, Problem> {

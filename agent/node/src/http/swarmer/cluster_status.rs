@@ -40,7 +40,7 @@ pub(crate) async fn status(api: Api, request: Request) -> Outcome {
         status.findings = health::findings(&status);
         own.limit_status(&mut status);
     }
-    Ok(Reply::json(request.pretty(), &status))
+    Ok(Reply::json(&status))
 }
 
 /// The status on which an operator acts. With the reported volumes, it would advise restoring a volume that has just
@@ -157,7 +157,7 @@ pub(crate) async fn services(api: Api, request: Request) -> Outcome {
         };
         let services = names.filter(|name| !is_reserved(name)).map(summary);
         let services: Vec<_> = services.collect();
-        Ok(Reply::json(request.pretty(), &services))
+        Ok(Reply::json(&services))
     };
     let topics = vec![Topic::Services, Topic::Checks];
     read(&api, &request, topics, index, render).await
@@ -186,7 +186,7 @@ pub(crate) async fn events(api: Api, request: Request) -> Outcome {
             .rev()
             .take(limit)
             .collect();
-        Ok(Reply::json(request.pretty(), &newest))
+        Ok(Reply::json(&newest))
     };
     let index = |state: &State| state.events().index();
     read(&api, &request, vec![Topic::Events], index, render).await
@@ -206,7 +206,7 @@ fn events_about<'s>(state: &'s State, name: &str) -> Vec<&'s Arc<Event>> {
 }
 
 /// The CA's certificate, which clients need for the TLS ports. It is no secret.
-pub(crate) async fn ca(api: Api, request: Request) -> Outcome {
+pub(crate) async fn ca(api: Api) -> Outcome {
     let state = api.store().state();
     let missing = || {
         Problem::Missing("there is no CA certificate: this node has not joined a cluster".into())
@@ -215,7 +215,7 @@ pub(crate) async fn ca(api: Api, request: Request) -> Outcome {
     let answer = Ca {
         certificate: row.cert_pem.clone(),
     };
-    Ok(Reply::json(request.pretty(), &answer))
+    Ok(Reply::json(&answer))
 }
 
 async fn ask(api: &Api) -> Result<StatusReport, String> {

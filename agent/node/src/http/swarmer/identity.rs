@@ -43,5 +43,5 @@ pub(crate) async fn whoami(api: Api, request: Request) -> Outcome {
         registry: format!("registry.service.{dc}.{stack}:{}", node.ports.registry),
         servers: servers.collect(),
     };
-    Ok(Reply::json(request.pretty(), &identity))
+    Ok(Reply::json(&identity))
 }

@@ -45,7 +45,7 @@ pub(crate) async fn show(api: Api, request: Request) -> Outcome {
     if request.tail().is_empty() {
         let (mut all, listed) = images?.list().await;
         all.retain(|image| is_visible(&image.repository));
-        return Ok(listing(&request, &all, listed));
+        return Ok(listing(&all, listed));
     }
     let image = image(&request)?;
     let missing = || Problem::Missing("there is no such image".into());
@@ -55,7 +55,7 @@ pub(crate) async fn show(api: Api, request: Request) -> Outcome {
     let (digest, manifest) = images?.show(&image).await.ok_or_else(missing)?;
     let manifest: Value = serde_json::from_str(&manifest).unwrap_or_default();
     let answer = json!({ "Digest": digest, "Manifest": manifest });
-    Ok(Reply::json(request.pretty(), &answer))
+    Ok(Reply::json(&answer))
 }
 
 pub(crate) async fn remove(api: Api, request: Request) -> Outcome {
@@ -93,14 +93,14 @@ pub(crate) async fn prune(api: Api, request: Request) -> Outcome {
     let began = step(&request)?.filter(|index| *index > 0);
     let plan = images.plan_prune(&[rule], engine, began).await?;
     if request.query.has("dry_run") {
-        return Ok(listing(&request, &images.planned(&plan), plan.listed));
+        return Ok(listing(&images.planned(&plan), plan.listed));
     }
     carry_out(&api, &request, plan, "").await
 }
 
 /// A removal that sends the index as its first `step` spares what was pushed after this listing.
-fn listing(request: &Request, images: &[ImageSummary], index: u64) -> Reply {
-    Reply::json(request.pretty(), &images).with("x-consul-index", index.to_string())
+fn listing(images: &[ImageSummary], index: u64) -> Reply {
+    Reply::json(&images).with("x-consul-index", index.to_string())
 }
 
 fn step(request: &Request) -> Result<Option<u64>, Problem> {
@@ -130,17 +130,14 @@ async fn carry_out(
         result.map_err(Problem::Store)?;
     }
     Ok(match step {
-        Some(_) => Reply::json(request.pretty(), &done),
-        None => Reply::json(request.pretty(), &done.removed),
+        Some(_) => Reply::json(&done),
+        None => Reply::json(&done.removed),
     })
 }
 
-pub(crate) async fn policy(api: Api, request: Request) -> Outcome {
+pub(crate) async fn policy(api: Api) -> Outcome {
     api.parts().images()?;
-    Ok(Reply::json(
-        request.pretty(),
-        &registry::policy(api.store()),
-    ))
+    Ok(Reply::json(&registry::policy(api.store())))
 }
 
 pub(crate) async fn change_policy(api: Api, request: Request) -> Outcome {
@@ -149,5 +146,5 @@ pub(crate) async fn change_policy(api: Api, request: Request) -> Outcome {
     let rules: Vec<Retention> = rules.map_err(wrong)?;
     api.parts().images()?;
     set_policy(api.store(), &rules).await?;
-    Ok(Reply::json(request.pretty(), &rules))
+    Ok(Reply::json(&rules))
 }

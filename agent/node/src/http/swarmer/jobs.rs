@@ -107,10 +107,10 @@ pub(crate) async fn show(api: Api, request: Request) -> Outcome {
             .filter(|(_, job)| api.sees_stack(&request, job.stack.as_deref()))
             .map(|(name, job)| overview(name, job, now))
             .collect();
-        Reply::json(request.pretty(), &all)
+        Reply::json(&all)
     } else {
         let (name, job) = named(&api, &request)?;
-        Reply::json(request.pretty(), &overview(name.to_owned(), job, now))
+        Reply::json(&overview(name.to_owned(), job, now))
     };
     Ok(stamp_contact(&api, mode, reply))
 }
@@ -146,7 +146,7 @@ pub(crate) async fn run(api: Api, request: Request) -> Outcome {
         let subject = Subject::Service(name.to_owned());
         record_event(&api, &request, subject, what, String::new()).await;
     }
-    Ok(Reply::json(request.pretty(), &run))
+    Ok(Reply::json(&run))
 }
 
 /// Ends the run in the job's record. A scheduler of any version then removes the run's service, and with it the log.
@@ -157,7 +157,7 @@ pub(crate) async fn stop(api: Api, request: Request) -> Outcome {
         .active()
         .filter(|run| wanted.is_none_or(|id| id == run.id))
     else {
-        return Ok(Reply::json(request.pretty(), &()));
+        return Ok(Reply::json(&()));
     };
     let log = api
         .parts()
@@ -194,7 +194,7 @@ pub(crate) async fn stop(api: Api, request: Request) -> Outcome {
         )
         .await;
     }
-    Ok(Reply::json(request.pretty(), &stopped))
+    Ok(Reply::json(&stopped))
 }
 
 pub(crate) async fn pause(api: Api, request: Request) -> Outcome {
@@ -221,10 +221,7 @@ async fn set_paused(api: &Api, request: &Request, is_paused: bool) -> Outcome {
         )
         .await;
     }
-    Ok(Reply::json(
-        request.pretty(),
-        &overview(name.to_owned(), job, now),
-    ))
+    Ok(Reply::json(&overview(name.to_owned(), job, now)))
 }
 
 pub(crate) async fn log(api: Api, request: Request) -> Outcome {

@@ -31,7 +31,7 @@ pub(crate) async fn code(api: Api, request: Request) -> Outcome {
     let at = SocketAddr::new(node.address, node.ports.https);
     let address = format!("https://{at}/ui/#code={code}");
     let answer = json!({ "Address": address, "Seconds": CODE.as_secs() });
-    Ok(Reply::json(request.pretty(), &answer))
+    Ok(Reply::json(&answer))
 }
 
 /// Exchanges a code for a token.
@@ -47,7 +47,7 @@ pub(crate) async fn login(api: Api, request: Request) -> Outcome {
         return Err(Problem::Denied(why.to_owned()));
     };
     try_to_record(&api, login.id, login.expires).await;
-    Ok(Reply::json(request.pretty(), &json!({ "Token": token })))
+    Ok(Reply::json(&json!({ "Token": token })))
 }
 
 /// Ends the login whose token is the body. Any other token stays valid.
@@ -102,5 +102,5 @@ pub(crate) async fn certificate(api: Api, request: Request) -> Outcome {
     let signed = authority.sign_operator(&csr, TokenId(random::bytes()));
     let (certificate, ca) = signed.map_err(Problem::failed)?;
     let answer = json!({ "Certificate": certificate, "CA": ca });
-    Ok(Reply::json(request.pretty(), &answer))
+    Ok(Reply::json(&answer))
 }

@@ -30,7 +30,7 @@ async fn read(
     };
     let members = cluster_nodes(&api.store().state());
     let log = api.parts().manager()?.log_of(services, query, &members);
-    Ok(Reply::json(request.pretty(), &Box::pin(log).await?))
+    Ok(Reply::json(&Box::pin(log).await?))
 }
 
 pub(crate) async fn of_service(api: Api, request: Request) -> Outcome {

@@ -32,7 +32,7 @@ pub(crate) async fn remove(api: Api, request: Request) -> Outcome {
     let name = api.store().state().name_of(id);
     let impact = impact::of_removal(&api, &name, Removal::IsRemoved).await;
     if request.method == "GET" {
-        return Ok(Reply::json(request.pretty(), &impact));
+        return Ok(Reply::json(&impact));
     }
     impact::check_accepted(&impact, &request)?;
     let member = api.store().state().member(id).cloned();
@@ -66,7 +66,7 @@ async fn bar(api: &Api, request: &Request) -> Result<Option<Reply>, Problem> {
             costs: vec![cost],
             loses: None,
         };
-        return Ok(Some(Reply::json(request.pretty(), &impact)));
+        return Ok(Some(Reply::json(&impact)));
     }
     let bar = |absent: &mut AbsentNodes| {
         absent
@@ -94,7 +94,7 @@ pub(crate) async fn expect(api: Api, request: Request) -> Outcome {
     }
     if request.method == "GET" {
         let impact = impact::of_expecting(&api, expect).await;
-        return Ok(Reply::json(request.pretty(), &impact));
+        return Ok(Reply::json(&impact));
     }
     api.act(&request, Op::SetExpect(expect)).await
 }
@@ -103,7 +103,7 @@ pub(crate) async fn expect(api: Api, request: Request) -> Outcome {
 pub(crate) async fn leave(api: Api, request: Request) -> Outcome {
     let impact = impact::of_removal(&api, api.node().name.as_str(), Removal::Leaves).await;
     if request.method == "GET" {
-        return Ok(Reply::json(request.pretty(), &impact));
+        return Ok(Reply::json(&impact));
     }
     impact::check_accepted(&impact, &request)?;
     let force = match request.query.some("force") {

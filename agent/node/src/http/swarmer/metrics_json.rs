@@ -20,7 +20,7 @@ pub(crate) async fn serve(api: Api, request: Request) -> Outcome {
         "Timestamp".into(),
         format!("{} +0000 UTC", clock::utc(clock::unix_millis())).into(),
     );
-    Ok(Reply::json(request.pretty(), &answer))
+    Ok(Reply::json(&answer))
 }
 
 /// Counters have their total since the agent started. Consul's other figures are those of the last

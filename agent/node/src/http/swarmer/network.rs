@@ -31,7 +31,7 @@ async fn swarm(api: &Api) -> Option<SwarmPeers> {
     Some(peers)
 }
 
-pub(crate) async fn show(api: Api, request: Request) -> Outcome {
+pub(crate) async fn show(api: Api) -> Outcome {
     api.store().linearize().await?;
     let state = api.store().state();
     let (encryption, _) = ENCRYPTION.read_or_default(&state).map_err(unreadable)?;
@@ -49,7 +49,7 @@ pub(crate) async fn show(api: Api, request: Request) -> Outcome {
         data_port: swarm.data_port,
         swarm_nodes: swarm.nodes,
     };
-    Ok(Reply::json(request.pretty(), &settings))
+    Ok(Reply::json(&settings))
 }
 
 pub(crate) async fn set_encryption(api: Api, request: Request) -> Outcome {

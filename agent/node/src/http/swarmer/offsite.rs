@@ -45,13 +45,13 @@ async fn read(api: &Api, request: &Request) -> Result<Offsite, Problem> {
 
 pub(crate) async fn show(api: Api, request: Request) -> Outcome {
     let details = read(&api, &request).await?.details();
-    Ok(Reply::json(request.pretty(), &details))
+    Ok(Reply::json(&details))
 }
 
 pub(crate) async fn key(api: Api, request: Request) -> Outcome {
     let offsite = read(&api, &request).await?;
     let key = recovery_key(&api.parts().authority()?.data_key(), &offsite)?;
-    Ok(Reply::json(request.pretty(), &json!({ "key": key })))
+    Ok(Reply::json(&json!({ "key": key })))
 }
 
 pub(crate) async fn configure(api: Api, request: Request) -> Outcome {
@@ -70,18 +70,18 @@ pub(crate) async fn configure(api: Api, request: Request) -> Outcome {
         Some(old) => old.to,
         None => destination(&api.parts().authority()?.data_key(), address, new.env)?,
     };
-    enqueue(&api, &request, Task::Configure(Setting { to, every })).await
+    enqueue(&api, Task::Configure(Setting { to, every })).await
 }
 
-pub(crate) async fn back_up(api: Api, request: Request) -> Outcome {
-    enqueue(&api, &request, Task::Backup).await
+pub(crate) async fn back_up(api: Api) -> Outcome {
+    enqueue(&api, Task::Backup).await
 }
 
-pub(crate) async fn verify(api: Api, request: Request) -> Outcome {
-    enqueue(&api, &request, Task::Verify).await
+pub(crate) async fn verify(api: Api) -> Outcome {
+    enqueue(&api, Task::Verify).await
 }
 
-async fn enqueue(api: &Api, request: &Request, task: Task) -> Outcome {
+async fn enqueue(api: &Api, task: Task) -> Outcome {
     let key = api.parts().authority()?.data_key();
     let store = api.store();
     if store.is_rehearsal() {
@@ -107,7 +107,7 @@ async fn enqueue(api: &Api, request: &Request, task: Task) -> Outcome {
         Ok(())
     };
     store.update(OFFSITE, add).await?;
-    Ok(Reply::json(request.pretty(), &json!({ "id": id })))
+    Ok(Reply::json(&json!({ "id": id })))
 }
 
 pub(crate) async fn turn_off(api: Api, request: Request) -> Outcome {
@@ -135,7 +135,7 @@ pub(crate) async fn retention(api: Api, request: Request) -> Outcome {
         volumes: Some(stored.volumes.unwrap_or_default()),
         offsite: Some(stored.offsite.unwrap_or_default()),
     };
-    Ok(Reply::json(request.pretty(), &answer))
+    Ok(Reply::json(&answer))
 }
 
 pub(crate) async fn set_retention(api: Api, request: Request) -> Outcome {

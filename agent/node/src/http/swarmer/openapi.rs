@@ -3,7 +3,7 @@
 use std::sync::LazyLock;
 
 use serde_json::{Map, Value, json};
-use swarmer_http::base::{Access, Outcome, Reply, Request};
+use swarmer_http::base::{Access, Outcome, Reply};
 use swarmer_http::endpoint::{Act, Endpoint};
 
 use crate::http::router;
@@ -14,8 +14,8 @@ const ABOUT: &str = "Swarmer's own API. It is served beside the Consul API, on t
 
 static DOCUMENT: LazyLock<Value> = LazyLock::new(document);
 
-pub(crate) async fn serve(request: Request) -> Outcome {
-    Ok(Reply::json(request.pretty(), &*DOCUMENT))
+pub(crate) async fn serve() -> Outcome {
+    Ok(Reply::json(&*DOCUMENT))
 }
 
 fn document() -> Value {

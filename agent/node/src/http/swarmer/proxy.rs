@@ -30,13 +30,13 @@ impl From<ProxyError> for Problem {
     }
 }
 
-pub(crate) async fn show(api: Api, request: Request) -> Outcome {
+pub(crate) async fn show(api: Api) -> Outcome {
     api.parts().authority()?;
     let state = api.store().state();
     let inventory = proxy::inventory(&state, api.node())?;
     let Some(setting) = proxy::setting(&state)? else {
         let answer = json!({ "Setting": null, "Retained": retained(&inventory) });
-        return Ok(Reply::json(request.pretty(), &answer));
+        return Ok(Reply::json(&answer));
     };
     let found = proxy::sites(&state, &setting, api.node())?;
     let members: Vec<&Member> = state.members().map(AsRef::as_ref).collect();
@@ -65,7 +65,7 @@ pub(crate) async fn show(api: Api, request: Request) -> Outcome {
             "EabKeyId": options.eab_key_id,
         },
     });
-    Ok(Reply::json(request.pretty(), &answer))
+    Ok(Reply::json(&answer))
 }
 
 /// Responds to an HTTP-01 challenge that Traefik on this node has forwarded.
@@ -134,10 +134,10 @@ struct Given {
     key: Option<Secret>,
 }
 
-pub(crate) async fn certificates(api: Api, request: Request) -> Outcome {
+pub(crate) async fn certificates(api: Api) -> Outcome {
     api.parts().authority()?;
     let inventory = proxy::inventory(&api.store().state(), api.node())?;
-    Ok(Reply::json(request.pretty(), &in_service(&inventory)))
+    Ok(Reply::json(&in_service(&inventory)))
 }
 
 pub(crate) async fn put_certificate(api: Api, request: Request) -> Outcome {
@@ -148,7 +148,7 @@ pub(crate) async fn put_certificate(api: Api, request: Request) -> Outcome {
     let upload = Upload::parse(&given.chain, given.key.as_ref().map(Secret::expose));
     let upload = upload.map_err(|error| Problem::Bad(error.to_string()))?;
     let names = commands.upload(&upload, &request.accepted()).await?;
-    Ok(Reply::json(request.pretty(), &names))
+    Ok(Reply::json(&names))
 }
 
 /// The response is empty if the certificate was deleted. Otherwise it explains what happens instead.
@@ -175,7 +175,7 @@ pub(crate) async fn renew_certificates(api: Api, request: Request) -> Outcome {
     } else {
         Vec::new()
     };
-    Ok(Reply::json(request.pretty(), &names))
+    Ok(Reply::json(&names))
 }
 
 pub(crate) async fn switch_on(api: Api, request: Request) -> Outcome {
@@ -184,7 +184,7 @@ pub(crate) async fn switch_on(api: Api, request: Request) -> Outcome {
     let (change, options) = SettingChange::parse(&request.body).map_err(wrong)?;
     let by = Requester::Operator(request.caller.operator());
     let setting = commands.enable(by, change, &options).await?;
-    Ok(Reply::json(request.pretty(), &setting))
+    Ok(Reply::json(&setting))
 }
 
 pub(crate) async fn set_ui(api: Api, request: Request) -> Outcome {

@@ -30,14 +30,14 @@ pub(crate) async fn recover(api: Api, request: Request) -> Outcome {
         let _ = done.send(Box::pin(recoveries.recover(confirmed.as_ref())).await);
     });
     match result.await.map_err(Problem::failed)? {
-        Ok(plan) => Ok(Reply::json(request.pretty(), &plan)),
+        Ok(plan) => Ok(Reply::json(&plan)),
         Err(RecoveryError::Refused(why)) => Err(Problem::Bad(why)),
         Err(error) => Err(Problem::Failed(Chain(&error).to_string())),
     }
 }
 
 /// The newest recovery that this node has followed, and whether the cluster accepts writes in its epoch.
-pub(crate) async fn newest(api: Api, request: Request) -> Outcome {
+pub(crate) async fn newest(api: Api) -> Outcome {
     let store = api.store();
     let recovery = store.recovery();
     let is_led = recovery.is_some() && store.is_replica() && store.contact().leader.is_some();
@@ -49,5 +49,5 @@ pub(crate) async fn newest(api: Api, request: Request) -> Outcome {
         number: recovery.epoch.number,
         writable: is_writable && !store.is_before_epoch(),
     });
-    Ok(Reply::json(request.pretty(), &recovered))
+    Ok(Reply::json(&recovered))
 }

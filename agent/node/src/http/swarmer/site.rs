@@ -17,7 +17,7 @@ use crate::site::{self, FAILURE, WANTED};
 
 const CHANGE_UNIT: &str = "/lib/systemd/system/swarmer-site-change.path";
 
-pub(crate) async fn status(_: Api, request: Request) -> Outcome {
+pub(crate) async fn status() -> Outcome {
     // The order matters: a change writes its result before it deletes the request.
     let is_changing = Path::new(WANTED).exists();
     let settings = of_this_host();
@@ -27,7 +27,7 @@ pub(crate) async fn status(_: Api, request: Request) -> Outcome {
         document: settings.ok().as_ref().map(SiteSettings::to_yaml),
         environment: site::saved_environment(),
     };
-    Ok(Reply::json(request.pretty(), &answer))
+    Ok(Reply::json(&answer))
 }
 
 pub(crate) async fn check(api: Api, request: Request) -> Outcome {
@@ -61,7 +61,7 @@ pub(crate) async fn check(api: Api, request: Request) -> Outcome {
         problems,
         restarts_docker: restarts_docker || is_engine_outdated,
     };
-    Ok(Reply::json(request.pretty(), &answer))
+    Ok(Reply::json(&answer))
 }
 
 pub(crate) async fn change(_: Api, request: Request) -> Outcome {

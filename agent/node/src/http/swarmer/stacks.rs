@@ -113,7 +113,7 @@ pub(crate) async fn show(api: Api, request: Request) -> Outcome {
             stacks.entry(name).or_default().newest = newest;
         }
         stacks.retain(|name, _| api.sees_stack(&request, Some(name)));
-        return Ok(Reply::json(request.pretty(), &stacks));
+        return Ok(Reply::json(&stacks));
     }
     history(api, request).await
 }
@@ -130,7 +130,7 @@ pub(crate) async fn history(api: Api, request: Request) -> Outcome {
 pub(crate) async fn remove(api: Api, request: Request) -> Outcome {
     let name = name(&api, &request).await?;
     let removed = remove_stack(&api, &request, name, request.query.has("wait")).await?;
-    Ok(Reply::json(request.pretty(), &removed))
+    Ok(Reply::json(&removed))
 }
 
 async fn remove_stack(
@@ -178,14 +178,14 @@ pub(crate) async fn deploy(api: Api, request: Request) -> Outcome {
             verdict(&request, None)?,
         )
         .await?;
-        return Ok(Reply::json(request.pretty(), &plan));
+        return Ok(Reply::json(&plan));
     }
     let input: Input = parsed(&request)?;
     let mut content = match input.with_file(name, |file| file.read()) {
         Ok(stack) => Content::of(stack),
         // The web UI shows the errors beside their lines.
         Err(errors) if query.has("dry_run") => {
-            return Ok(Reply::json(request.pretty(), &listed(&errors)));
+            return Ok(Reply::json(&listed(&errors)));
         }
         Err(errors) => return Err(Problem::Bad(errors.to_string())),
     };
@@ -193,7 +193,7 @@ pub(crate) async fn deploy(api: Api, request: Request) -> Outcome {
     let verdict = verdict(&request, input.commit.clone())?;
     let mut answer = json!(submit(&api, &request, content, Source::File, verdict).await?);
     input.with_file(name, |file| add_lines(file, &mut answer));
-    Ok(Reply::json(request.pretty(), &answer))
+    Ok(Reply::json(&answer))
 }
 
 fn parsed<T: DeserializeOwned>(request: &Request) -> Result<T, Problem> {

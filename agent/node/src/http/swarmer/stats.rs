@@ -202,7 +202,7 @@ pub(crate) async fn graphs(api: Api, request: Request) -> Outcome {
         _ => graphs.add_nodes(&frames),
     }
     graphs.marks = marks(&api, &scope, graphs.start);
-    Ok(Reply::json(request.pretty(), &graphs))
+    Ok(Reply::json(&graphs))
 }
 
 async fn read_current(api: &Api, request: &Request) -> Result<Current, Problem> {
@@ -228,10 +228,7 @@ async fn read_current(api: &Api, request: &Request) -> Result<Current, Problem> 
 }
 
 pub(crate) async fn current(api: Api, request: Request) -> Outcome {
-    Ok(Reply::json(
-        request.pretty(),
-        &read_current(&api, &request).await?,
-    ))
+    Ok(Reply::json(&read_current(&api, &request).await?))
 }
 
 pub(crate) async fn prometheus(api: Api, request: Request) -> Outcome {
@@ -279,8 +276,5 @@ pub(crate) async fn local(api: Api, request: Request) -> Outcome {
             .unwrap_or(0),
         prefix: request.query.get("prefix").map(str::to_owned),
     };
-    Ok(Reply::json(
-        request.pretty(),
-        &collector(&api)?.local(query).await,
-    ))
+    Ok(Reply::json(&collector(&api)?.local(query).await))
 }

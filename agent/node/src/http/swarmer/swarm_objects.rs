@@ -45,5 +45,5 @@ pub(crate) async fn list(api: Api, request: Request) -> Outcome {
         }
         _ => return Err(Problem::bad("the kind must be services, tasks or nodes")),
     };
-    Ok(Reply::json(request.pretty(), &listed))
+    Ok(Reply::json(&listed))
 }

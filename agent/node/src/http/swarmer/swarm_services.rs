@@ -44,7 +44,7 @@ impl From<EngineError> for Problem {
 /// Records what the request has changed, and answers with nothing but that it is done.
 async fn done(api: &Api, request: &Request, subject: Subject, what: String) -> Outcome {
     record_event(api, request, subject, what, String::new()).await;
-    Ok(Reply::json(request.pretty(), &()))
+    Ok(Reply::json(&()))
 }
 
 pub(super) async fn record_event(
@@ -80,7 +80,7 @@ pub(crate) async fn show(api: Api, request: Request) -> Outcome {
             "# The current definition of {name}. Only operators see the hidden values.\n{rest}"
         );
     }
-    Ok(Reply::json(request.pretty(), &json!({ "compose": file })))
+    Ok(Reply::json(&json!({ "compose": file })))
 }
 
 pub(crate) async fn create(api: Api, request: Request) -> Outcome {
@@ -120,7 +120,7 @@ pub(crate) async fn check(api: Api, request: Request) -> Outcome {
     let spec = spec_to_change(&api, &request, name, &change).await?;
     let mut check = check_change(&api, name, &spec, &change).await?;
     check.warnings = Some(Vec::new());
-    Ok(Reply::json(request.pretty(), &check))
+    Ok(Reply::json(&check))
 }
 
 /// Returns the service's specification. Refuses a maintainer's change of another stack, and one that only an operator may make.
@@ -198,7 +198,7 @@ pub(crate) async fn create_run(api: Api, request: Request) -> Outcome {
         api.store().update(PROJECTS.named(&stack.name), add).await?;
     }
     Box::pin(deploys.create_run(&stack, login.as_ref().map(Secret::expose))).await?;
-    Ok(Reply::json(request.pretty(), &()))
+    Ok(Reply::json(&()))
 }
 
 pub(crate) async fn update(api: Api, request: Request) -> Outcome {
@@ -283,7 +283,7 @@ pub(crate) async fn show_node(api: Api, request: Request) -> Outcome {
     let node = node(&api, &request)?;
     restricted::check_name(&request, &node)?;
     let node = api.parts().manager()?.swarm_node(&node).await?;
-    Ok(Reply::json(request.pretty(), &node))
+    Ok(Reply::json(&node))
 }
 
 pub(crate) async fn platforms(api: Api, request: Request) -> Outcome {
@@ -297,10 +297,10 @@ pub(crate) async fn platforms(api: Api, request: Request) -> Outcome {
             .and_then(|volume| volume.stack.as_deref());
         api.sees_stack(&request, stack)
     };
-    Ok(Reply::json(
-        request.pretty(),
-        &platform::summaries(&nodes.into(), sees_volume),
-    ))
+    Ok(Reply::json(&platform::summaries(
+        &nodes.into(),
+        sees_volume,
+    )))
 }
 
 fn engine_unit(api: &Api) -> Result<&EngineUnit, Problem> {
@@ -310,7 +310,7 @@ fn engine_unit(api: &Api) -> Result<&EngineUnit, Problem> {
 }
 
 /// Answers with the node whose older engine leads, if it can hand over, and whether to ask again later.
-pub(crate) async fn leader(api: Api, request: Request) -> Outcome {
+pub(crate) async fn leader(api: Api) -> Outcome {
     let seat = engine_unit(&api)?.swarm_leader().await;
     let (outdated, later) = match seat.map_err(Problem::failed)? {
         Seat::Newest => (None, false),
@@ -318,7 +318,7 @@ pub(crate) async fn leader(api: Api, request: Request) -> Outcome {
         Seat::Outdated(name) => (Some(name), false),
     };
     let answer = json!({ "Outdated": outdated, "Later": later });
-    Ok(Reply::json(request.pretty(), &answer))
+    Ok(Reply::json(&answer))
 }
 
 pub(crate) async fn hand_over(api: Api, request: Request) -> Outcome {

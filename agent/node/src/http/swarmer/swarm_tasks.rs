@@ -33,7 +33,7 @@ pub(super) async fn list_services(api: &Api, request: &Request) -> Outcome {
             service.urls.extend(urls);
         }
     }
-    Ok(Reply::json(request.pretty(), &services))
+    Ok(Reply::json(&services))
 }
 
 /// The services that the reverse proxy serves; `None` if the proxy is disabled.
@@ -61,7 +61,7 @@ pub(crate) async fn list_tasks(api: Api, request: Request) -> Outcome {
             task.usage = usage.get(&task.id).copied().unwrap_or_default();
         }
     }
-    Ok(Reply::json(request.pretty(), &tasks))
+    Ok(Reply::json(&tasks))
 }
 
 /// Asks all reachable nodes that run one of the tasks, at the same time.
@@ -90,5 +90,5 @@ pub(crate) async fn local_usage(api: Api, request: Request) -> Outcome {
         Problem::bad("this node has no Docker Engine, or has not joined a cluster yet")
     })?;
     let usage = reader.local(service_id).await?;
-    Ok(Reply::json(request.pretty(), &usage))
+    Ok(Reply::json(&usage))
 }

@@ -42,7 +42,7 @@ pub(crate) async fn task_starting(api: Api, request: Request) -> Outcome {
     let manager = api.parts().manager().ok();
     let answer = ask_about_start(api.store(), manager, api.node().id, start);
     let answer = Box::pin(answer).await.map_err(Problem::failed)?;
-    Ok(Reply::json(request.pretty(), &answer))
+    Ok(Reply::json(&answer))
 }
 
 async fn take_containers_out_of_dns(api: &Api) -> Result<(), Problem> {
@@ -61,7 +61,7 @@ pub(crate) async fn log_level(request: Request) -> Outcome {
     };
     let level = log::change(wanted.as_deref()).map_err(Problem::bad)?;
     let answer = serde_json::json!({ "Level": level });
-    Ok(Reply::json(request.pretty(), &answer))
+    Ok(Reply::json(&answer))
 }
 
 /// Streams what the agent logs, until the client disconnects.
@@ -96,14 +96,14 @@ pub(crate) async fn last_lines(api: Api, request: Request) -> Outcome {
     let lines = log::last_lines();
     let lines = lines.iter().filter_map(|(_, line)| log_lines::parse(line));
     let answer = serde_json::json!({ "lines": lines.collect::<Vec<_>>() });
-    Ok(Reply::json(request.pretty(), &answer))
+    Ok(Reply::json(&answer))
 }
 
 /// This host's part of the archive of `swarmer support`.
-pub(crate) async fn support(api: Api, request: Request) -> Outcome {
+pub(crate) async fn support(api: Api) -> Outcome {
     let config = api.parts().config().ok_or(Problem::Starting)?;
     let report = Box::pin(HostReport::collect(Ok(config))).await;
-    Ok(Reply::json(request.pretty(), &report))
+    Ok(Reply::json(&report))
 }
 
 /// There is nothing that a running agent reads again.

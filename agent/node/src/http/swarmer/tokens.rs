@@ -72,7 +72,7 @@ pub(crate) async fn list(api: Api, request: Request) -> Outcome {
         let logins = join_tokens::browser_logins(&state).map(login_view);
         views.extend(logins.filter(|login| login.expires > Some(clock::unix_millis())));
     }
-    Ok(Reply::json(request.pretty(), &views))
+    Ok(Reply::json(&views))
 }
 
 fn role(input: &Object) -> Result<Role, Problem> {
@@ -99,7 +99,7 @@ async fn make(
         summary: view_of(api, token.id()).ok_or(Problem::Failed(missing.into()))?,
         token: Token::expose(&token).into(),
     };
-    Ok(Reply::json(request.pretty(), &created))
+    Ok(Reply::json(&created))
 }
 
 pub(crate) async fn create(api: Api, request: Request) -> Outcome {
@@ -129,7 +129,7 @@ pub(crate) async fn create(api: Api, request: Request) -> Outcome {
         summary: restricted_view(token.id(), row),
         token: token.expose().into(),
     };
-    Ok(Reply::json(request.pretty(), &created))
+    Ok(Reply::json(&created))
 }
 
 fn outlives_caller(role: TokenRole) -> Problem {
@@ -179,7 +179,7 @@ pub(crate) async fn revoke(api: Api, request: Request) -> Outcome {
     let authority = api.parts().authority()?;
     let by = request.caller.operator();
     if let Some(row) = restricted_tokens::revoke(api.store(), by, id).await? {
-        return Ok(Reply::json(request.pretty(), &restricted_view(id, row)));
+        return Ok(Reply::json(&restricted_view(id, row)));
     }
     let state = api.store().state();
     let login = join_tokens::browser_logins(&state).find(|(login, _)| *login == id);
@@ -189,10 +189,10 @@ pub(crate) async fn revoke(api: Api, request: Request) -> Outcome {
             revoked: true,
             ..login_view(login)
         };
-        return Ok(Reply::json(request.pretty(), &revoked));
+        return Ok(Reply::json(&revoked));
     }
     view_of(&api, id).ok_or_else(missing)?;
     authority.revoke_token(by, id).await?;
     let view = view_of(&api, id).ok_or_else(missing)?;
-    Ok(Reply::json(request.pretty(), &view))
+    Ok(Reply::json(&view))
 }

@@ -23,31 +23,31 @@ pub(crate) async fn finish(api: Api, request: Request) -> Outcome {
         version: swarmer_cluster::VERSION.to_owned(),
         oldest_reader: readers.oldest.to_string(),
     };
-    Ok(Reply::json(request.pretty(), &answer))
+    Ok(Reply::json(&answer))
 }
 
-pub(crate) async fn roll(api: Api, request: Request) -> Outcome {
+pub(crate) async fn roll(api: Api) -> Outcome {
     let (roll, index) = upgrade::roll(api.store(), ROLLING_UPGRADE).await?;
     let answer = StoredUpgrade { index, roll };
-    Ok(Reply::json(request.pretty(), &answer))
+    Ok(Reply::json(&answer))
 }
 
-pub(crate) async fn in_place(api: Api, request: Request) -> Outcome {
+pub(crate) async fn in_place(api: Api) -> Outcome {
     let (roll, index) = upgrade::roll(api.store(), IN_PLACE).await?;
     let answer = StoredUpgrade { index, roll };
-    Ok(Reply::json(request.pretty(), &answer))
+    Ok(Reply::json(&answer))
 }
 
-pub(crate) async fn boot(_: Api, request: Request) -> Outcome {
+pub(crate) async fn boot(_: Api) -> Outcome {
     let answer = boot_status::read().await;
-    Ok(Reply::json(request.pretty(), &answer))
+    Ok(Reply::json(&answer))
 }
 
 pub(crate) async fn save_rolling_upgrade(api: Api, request: Request) -> Outcome {
     let kept: StoredUpgrade<RollingUpgrade> = request.json("invalid rolling upgrade state")?;
     let by = Requester::Operator(request.caller.operator());
     let index = upgrade::save_rolling_upgrade(api.store(), by, kept.index, &kept.roll).await?;
-    Ok(Reply::json(request.pretty(), &json!({ "Index": index })))
+    Ok(Reply::json(&json!({ "Index": index })))
 }
 
 impl From<PackageError> for Problem {
@@ -59,7 +59,7 @@ impl From<PackageError> for Problem {
     }
 }
 
-pub(crate) async fn package(api: Api, request: Request) -> Outcome {
+pub(crate) async fn package(api: Api) -> Outcome {
     let last = match api.parts().package() {
         Ok(package) => package.last().map_err(PackageError::from)?,
         Err(_) => None,
@@ -74,7 +74,7 @@ pub(crate) async fn package(api: Api, request: Request) -> Outcome {
         problem: health_problem(&api),
         version: swarmer_cluster::VERSION.to_owned(),
     };
-    Ok(Reply::json(request.pretty(), &answer))
+    Ok(Reply::json(&answer))
 }
 
 pub(crate) async fn install_package(api: Api, request: Request) -> Outcome {
@@ -106,9 +106,9 @@ fn health_problem(api: &Api) -> String {
     }
 }
 
-pub(crate) async fn settings(api: Api, request: Request) -> Outcome {
+pub(crate) async fn settings(api: Api) -> Outcome {
     let settings = upgrade::settings(api.store()).await?;
-    Ok(Reply::json(request.pretty(), &settings))
+    Ok(Reply::json(&settings))
 }
 
 pub(crate) async fn keep_settings(api: Api, request: Request) -> Outcome {

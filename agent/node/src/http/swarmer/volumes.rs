@@ -111,11 +111,11 @@ pub(crate) async fn show(api: Api, request: Request) -> Outcome {
             if let Some(own) = api.own_objects(&request).await {
                 all.retain(|volume| own.volumes.contains(&volume.name));
             }
-            Reply::json(request.pretty(), &all)
+            Reply::json(&all)
         }
         name => {
             check_visible(&api, &request, name).await?;
-            Reply::json(request.pretty(), &details(&state, name)?)
+            Reply::json(&details(&state, name)?)
         }
     };
     Ok(stamp_contact(&api, mode, reply))
@@ -126,7 +126,7 @@ pub(crate) async fn key(api: Api, request: Request) -> Outcome {
     let name = request.argument("Missing volume name")?;
     let mode = prepare_read(&api, &request).await?;
     let key = record::password(&data_key, &pinned_or_unpinned(&api.store().state(), name)?)?;
-    let reply = Reply::json(request.pretty(), &json!({ "key": key }));
+    let reply = Reply::json(&json!({ "key": key }));
     Ok(stamp_contact(&api, mode, reply))
 }
 

@@ -16,12 +16,9 @@ struct NewZone {
     name_servers: Vec<String>,
 }
 
-pub(crate) async fn show(api: Api, request: Request) -> Outcome {
+pub(crate) async fn show(api: Api) -> Outcome {
     api.parts().authority()?;
-    Ok(Reply::json(
-        request.pretty(),
-        &ZONE.read(&api.store().state())?.0,
-    ))
+    Ok(Reply::json(&ZONE.read(&api.store().state())?.0))
 }
 
 fn check_cluster(api: &Api, zone: &str) -> Result<(), Problem> {
@@ -93,7 +90,7 @@ pub(crate) async fn set(api: Api, request: Request) -> Outcome {
         String::new(),
     )
     .await;
-    Ok(Reply::json(request.pretty(), &ZoneChange { zone, hidden }))
+    Ok(Reply::json(&ZoneChange { zone, hidden }))
 }
 
 pub(crate) async fn remove(api: Api, request: Request) -> Outcome {

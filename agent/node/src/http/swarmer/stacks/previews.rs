@@ -40,7 +40,7 @@ pub(crate) async fn remove(api: Api, request: Request) -> Outcome {
     }
     deploys.record_removal(stack).await?;
     if !is_claimed {
-        return Ok(Reply::json(request.pretty(), &answer));
+        return Ok(Reply::json(&answer));
     }
     answer.removed = match remove_stack(&api, &request, stack, true).await {
         Err(Problem::Missing(_)) => Vec::new(),
@@ -58,5 +58,5 @@ pub(crate) async fn remove(api: Api, request: Request) -> Outcome {
         };
         answer.report = Box::pin(purge.run(stack)).await?;
     }
-    Ok(Reply::json(request.pretty(), &answer))
+    Ok(Reply::json(&answer))
 }

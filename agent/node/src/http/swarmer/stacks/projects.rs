@@ -80,7 +80,7 @@ pub(crate) async fn show(api: Api, request: Request) -> Outcome {
         unedited,
         is_preview: claimed_by(&state, name).is_some(),
     };
-    Ok(Reply::json(request.pretty(), &answer))
+    Ok(Reply::json(&answer))
 }
 
 pub(crate) async fn up(api: Api, request: Request) -> Outcome {
@@ -157,7 +157,7 @@ pub(crate) async fn up(api: Api, request: Request) -> Outcome {
     };
     let source = Source::Project(Box::new(project));
     let plan = Box::pin(submit(&api, &request, content, source, verdict)).await?;
-    Ok(Reply::json(request.pretty(), &plan))
+    Ok(Reply::json(&plan))
 }
 
 /// The deployed services that a `swarmer up SERVICE` leaves as they are, and their jobs of another release.
@@ -230,7 +230,7 @@ pub(crate) async fn image(api: Api, request: Request) -> Outcome {
     {
         answer = ImageAnswer::Found(facts::of_config(&config["config"], &config["history"]));
     }
-    Ok(Reply::json(request.pretty(), &answer))
+    Ok(Reply::json(&answer))
 }
 
 async fn on_nodes(api: &Api, image: &str) -> Result<Option<ImageFacts>, Problem> {
@@ -295,7 +295,7 @@ pub(crate) async fn discard_volumes(api: Api, request: Request) -> Outcome {
             record_event(&api, &request, Subject::Cluster, what, seen).await;
         }
     }
-    Ok(Reply::json(request.pretty(), &results))
+    Ok(Reply::json(&results))
 }
 
 /// One step of copying local data into a new volume. Any server can take any step.
@@ -321,7 +321,7 @@ pub(crate) async fn import(api: Api, request: Request) -> Outcome {
             .await?;
         let services = ServiceVolumes::of_stack(&stack);
         let position = Box::pin(import.begin(&services.collect::<Vec<_>>())).await?;
-        return Ok(Reply::json(request.pretty(), &position));
+        return Ok(Reply::json(&position));
     };
     let position = ImportPosition {
         node: node.to_owned(),
@@ -329,10 +329,10 @@ pub(crate) async fn import(api: Api, request: Request) -> Outcome {
     };
     if !query.has("complete") {
         let position = Box::pin(import.add(&position, request.body.clone())).await?;
-        return Ok(Reply::json(request.pretty(), &position));
+        return Ok(Reply::json(&position));
     }
     Box::pin(import.complete(&position, &api.parts().authority()?.data_key())).await?;
     let what = format!("volume {volume} was created on {node} from an operator's local data");
     record_event(&api, &request, Subject::Cluster, what, String::new()).await;
-    Ok(Reply::json(request.pretty(), &position))
+    Ok(Reply::json(&position))
 }

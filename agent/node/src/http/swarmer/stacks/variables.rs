@@ -31,15 +31,12 @@ pub(crate) async fn names(api: Api, request: Request) -> Outcome {
             }
         }
     }
-    Ok(Reply::json(request.pretty(), &stored))
+    Ok(Reply::json(&stored))
 }
 
 /// This is no GET request, so that the audit log records it and its values are not masked.
 pub(crate) async fn export(api: Api, request: Request) -> Outcome {
-    Ok(Reply::json(
-        request.pretty(),
-        &read(&api, &request).await?.1,
-    ))
+    Ok(Reply::json(&read(&api, &request).await?.1))
 }
 
 pub(crate) async fn change(api: Api, request: Request) -> Outcome {
@@ -50,7 +47,7 @@ pub(crate) async fn change(api: Api, request: Request) -> Outcome {
 pub(crate) async fn history(api: Api, request: Request) -> Outcome {
     let (name, _) = read(&api, &request).await?;
     let history = api.parts().deploys()?.variable_history(name).await?;
-    Ok(Reply::json(request.pretty(), &history.summaries()))
+    Ok(Reply::json(&history.summaries()))
 }
 
 pub(crate) async fn undo(api: Api, request: Request) -> Outcome {
@@ -71,7 +68,7 @@ pub(crate) async fn forget(api: Api, request: Request) -> Outcome {
         .deploys()?
         .forget_variable(name, variable)
         .await?;
-    Ok(Reply::json(request.pretty(), &count))
+    Ok(Reply::json(&count))
 }
 
 async fn submit_change(
@@ -104,5 +101,5 @@ async fn submit_change(
     };
     let plan = Box::pin(server(api)?.change_variables(change)).await?;
     await_written(api, request, name, &plan).await?;
-    Ok(Reply::json(request.pretty(), &plan))
+    Ok(Reply::json(&plan))
 }

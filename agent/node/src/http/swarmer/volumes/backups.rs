@@ -155,7 +155,7 @@ pub(crate) async fn back_up_stack(api: Api, request: Request) -> Outcome {
         ask_with_interval(all, &names, &scheduled, change.every)
     })
     .await?;
-    Ok(Reply::json(request.pretty(), &names))
+    Ok(Reply::json(&names))
 }
 
 #[derive(Deserialize)]
@@ -184,7 +184,7 @@ pub(crate) async fn adopt(api: Api, request: Request) -> Outcome {
         repository.shown
     );
     record_event(&api, &request, what).await;
-    Ok(Reply::json(request.pretty(), &adopted))
+    Ok(Reply::json(&adopted))
 }
 
 /// Lets the held backups of the volume's group expire, and deletes the volume's incomplete backups.

@@ -12,7 +12,7 @@ use crate::volumes::pinning;
 pub(crate) async fn show(api: Api, request: Request) -> Outcome {
     let name = request.argument("Missing volume name")?;
     let progress = pinning::progress(api.store(), api.parts().manager()?, name).await?;
-    Ok(Reply::json(request.pretty(), &progress))
+    Ok(Reply::json(&progress))
 }
 
 pub(crate) async fn pin(api: Api, request: Request) -> Outcome {
@@ -21,7 +21,7 @@ pub(crate) async fn pin(api: Api, request: Request) -> Outcome {
     let key = api.parts().authority()?.data_key();
     let only_new = request.query.has("if_in_use");
     let new = pinning::pin(api.store(), engine, &key, name, only_new).await?;
-    Ok(Reply::json(request.pretty(), &json!({ "new": new })))
+    Ok(Reply::json(&json!({ "new": new })))
 }
 
 pub(crate) async fn unpin(api: Api, request: Request) -> Outcome {

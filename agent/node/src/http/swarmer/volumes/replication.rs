@@ -57,7 +57,7 @@ async fn ask(
         Ok(())
     })
     .await?;
-    Ok(Reply::json(request.pretty(), names))
+    Ok(Reply::json(names))
 }
 
 pub(crate) async fn enable(api: Api, request: Request) -> Outcome {
@@ -111,5 +111,5 @@ pub(crate) async fn relay(api: Api, request: Request) -> Outcome {
     let text = String::from_utf8_lossy(&request.body).into_owned();
     let answer = replication::relay(api.store(), api.node().id, text).await?;
     let answer: serde_json::Value = serde_json::from_str(&answer).map_err(Problem::failed)?;
-    Ok(Reply::json(false, &answer))
+    Ok(Reply::json(&answer))
 }

@@ -79,10 +79,7 @@ pub(crate) async fn effects(api: Api, request: Request) -> Outcome {
         .iter()
         .map(|name| details(&state, name))
         .collect::<Result<_, _>>()?;
-    Ok(Reply::json(
-        request.pretty(),
-        &VolumeDetails::restore_effects(&group, time),
-    ))
+    Ok(Reply::json(&VolumeDetails::restore_effects(&group, time)))
 }
 
 pub(crate) async fn in_place(api: Api, request: Request) -> Outcome {
@@ -102,7 +99,7 @@ pub(crate) async fn show_undo(api: Api, request: Request) -> Outcome {
     let state = record::restores(api.store())
         .await?
         .undo_state(name, &volume);
-    Ok(Reply::json(request.pretty(), &state))
+    Ok(Reply::json(&state))
 }
 
 pub(crate) async fn undo(api: Api, request: Request) -> Outcome {
@@ -144,7 +141,7 @@ pub(crate) async fn show_separate(api: Api, request: Request) -> Outcome {
         Problem::Missing(format!("no restore of volume {name} as {new} is recorded"))
     })?;
     found.progress = found.progress_at(clock::unix_millis());
-    Ok(Reply::json(request.pretty(), &found))
+    Ok(Reply::json(&found))
 }
 
 pub(crate) async fn separate(api: Api, request: Request) -> Outcome {

@@ -64,7 +64,7 @@ pub(crate) async fn move_stack(api: Api, request: Request) -> Outcome {
     let moving: Vec<&str> = requests.keys().map(String::as_str).collect();
     prepare_move(&api, &request, &moving).await?;
     ask_all(&api, &requests, true).await?;
-    Ok(Reply::json(request.pretty(), &moving))
+    Ok(Reply::json(&moving))
 }
 
 async fn ask_all(
@@ -131,7 +131,7 @@ fn answer(
         left_out.filter(|(name, volume)| !choice.times.contains_key(name) && is_lost(api, volume));
     choice.lost = lost.map(|(name, _)| name).collect();
     choice.risks = risks(api, request, "backup", &choice.times)?;
-    Ok(Reply::json(request.pretty(), &choice))
+    Ok(Reply::json(&choice))
 }
 
 pub(crate) async fn choose_for_stack(api: Api, request: Request) -> Outcome {
@@ -225,7 +225,7 @@ pub(crate) async fn show_undo(api: Api, request: Request) -> Outcome {
     let points = record::restores(api.store())
         .await?
         .latest_points(&all, &names);
-    Ok(Reply::json(request.pretty(), &points))
+    Ok(Reply::json(&points))
 }
 
 pub(crate) async fn undo(api: Api, request: Request) -> Outcome {
