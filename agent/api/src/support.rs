@@ -54,8 +54,8 @@ impl HostReport {
         let socket = socket.unwrap_or_else(|_| DOCKER_SOCKET.into());
         let docker = AgentClient::new(Target::Socket(socket)).with_timeout(TIME_LIMIT);
         let (info, containers, agent_log, proxy_log, docker_log, site_log, floating_log) = tokio::join!(
-            Box::pin(docker_info(&docker)),
-            Box::pin(containers(&docker)),
+            docker_info(&docker),
+            containers(&docker),
             journal("swarmer", None, |_| true),
             journal(
                 "swarmer-entry",

@@ -59,7 +59,7 @@ pub(crate) fn main() -> ExitCode {
         let mut running = None;
         remove_address().await;
         let result = tokio::select! {
-            result = Box::pin(supervise(&config, &mut running)) => result,
+            result = supervise(&config, &mut running) => result,
             _ = terminate.recv() => Ok(()),
         };
         stop(&mut running).await;

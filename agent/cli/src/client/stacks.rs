@@ -201,7 +201,7 @@ pub(crate) async fn until_confirmed(
     run: impl AsyncFn() -> Result<(), Failure>,
 ) -> Result<(), Failure> {
     loop {
-        match Box::pin(run()).await {
+        match run().await {
             Err(changed @ Failure::PlanChanged) => {
                 output::note(&format!("{changed}. This is the new plan:"));
             }

@@ -81,7 +81,7 @@ pub(crate) async fn add(arguments: &AddArguments, connect: &Connect<'_>) -> Resu
     let placeholder = Token::generate_server();
     let placeholder = placeholder.derive(*role).unwrap_or(placeholder);
     let Some((mut plan, status, encryption)) =
-        Box::pin(prepare(&client, hosts, ssh, setup, &placeholder)).await?
+        prepare(&client, hosts, ssh, setup, &placeholder).await?
     else {
         return Ok(());
     };
@@ -98,7 +98,7 @@ pub(crate) async fn add(arguments: &AddArguments, connect: &Connect<'_>) -> Resu
             created.token.expose().clone_into(token);
         }
     }
-    Box::pin(finish(&plan, &status, &encryption, Some(connect)))
+    finish(&plan, &status, &encryption, Some(connect))
         .await
         .map_err(report::unfinished)
 }
@@ -122,7 +122,7 @@ async fn existing_manager(
             .await?
             .node(&id.unwrap_or_default())
     };
-    Ok(Box::pin(engine)
+    Ok(engine
         .await
         .map_or_else(Manager::Unreachable, Manager::Member))
 }
@@ -131,10 +131,10 @@ pub(crate) async fn join(arguments: &JoinArguments, connect: &Connect<'_>) -> Re
     // A user who forgot sudo learns that before the question for the token.
     Shell::local()?;
     let token = join_token(arguments, connect)?;
-    let client = Box::pin(client_with(&token, &arguments.server)).await?;
+    let client = client_with(&token, &arguments.server).await?;
     let ssh = SshOptions::default();
-    match Box::pin(prepare(&client, &[], &ssh, &arguments.setup, &token)).await? {
-        Some((plan, status, encryption)) => Box::pin(finish(&plan, &status, &encryption, None))
+    match prepare(&client, &[], &ssh, &arguments.setup, &token).await? {
+        Some((plan, status, encryption)) => finish(&plan, &status, &encryption, None)
             .await
             .map_err(report::unfinished),
         None => Ok(()),
@@ -212,7 +212,7 @@ async fn prepare(
     let existing = existing(&status, site_file::fetch(client).await?);
     let settings: NetworkSettings = connect::read(client, "/v1/swarmer/network").await?;
     let checks = async {
-        let survey = Box::pin(Survey::take(hosts, ssh, options, existing)).await?;
+        let survey = Survey::take(hosts, ssh, options, existing).await?;
         let layout = layout::add(
             &survey.candidates,
             &survey.addresses,
@@ -229,7 +229,7 @@ async fn prepare(
         };
         Ok((plan, encryption))
     };
-    let (mut plan, encryption) = Box::pin(checks).await.map_err(report::unchanged)?;
+    let (mut plan, encryption) = checks.await.map_err(report::unchanged)?;
     plan.warnings
         .extend(encryption.warning(&plan, &status.members));
     let mut lines = vec![plan.firewall_text(), encryption.text()];
@@ -310,7 +310,7 @@ async fn finish(
     })
     .await?;
     let manager = match connect {
-        Some(connect) => Box::pin(existing_manager(plan, before, connect)).await?,
+        Some(connect) => existing_manager(plan, before, connect).await?,
         None => Manager::None,
     };
     let proof = Proof {
@@ -318,8 +318,8 @@ async fn finish(
         is_encrypted: encryption.is_on(),
         is_new_swarm: false,
     };
-    Box::pin(proof.run(manager)).await?;
-    Box::pin(super::outbound::check(plan)).await;
+    proof.run(manager).await?;
+    super::outbound::check(plan).await;
     let state = match health::upgrade_blockers(&observer.status().await?).as_slice() {
         [] => "The cluster is healthy.",
         _ => "The cluster has other problems: run `swarmer status`.",

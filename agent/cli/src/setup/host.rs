@@ -49,9 +49,7 @@ pub(super) async fn connect(
             "List each host only once.",
         ));
     }
-    let attempts = targets
-        .iter()
-        .map(|target| Box::pin(Host::remote(target, options)));
+    let attempts = targets.iter().map(|target| Host::remote(target, options));
     if !consent::has_terminal() {
         return report::all(join_all(attempts).await);
     }
@@ -194,7 +192,7 @@ impl Host {
             changes,
             package,
         };
-        Box::pin(self.follow("apply", &request, |text| self.print(&text)))
+        self.follow("apply", &request, |text| self.print(&text))
             .await
             .map(drop)
     }

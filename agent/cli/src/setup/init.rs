@@ -47,7 +47,7 @@ pub struct Arguments {
 
 pub(crate) async fn run(arguments: &Arguments) -> Result<(), Failure> {
     let operator = Operator::find()?;
-    let (plan, encryption) = Box::pin(check(arguments, &operator))
+    let (plan, encryption) = check(arguments, &operator)
         .await
         .map_err(report::unchanged)?;
     plan.show(&[
@@ -63,7 +63,7 @@ pub(crate) async fn run(arguments: &Arguments) -> Result<(), Failure> {
         .confirm(&plan, !options.yes.is_given())
         .map_err(report::unchanged)?;
     plan.confirm(options, matches!(encryption, Encryption::TurnOn))?;
-    Box::pin(finish(&plan, &encryption, &operator))
+    finish(&plan, &encryption, &operator)
         .await
         .map_err(report::unfinished)
 }
@@ -112,7 +112,7 @@ async fn check(arguments: &Arguments, operator: &Operator) -> Result<(Plan, Encr
     let tokens = tokens.collect();
     let mut plan = survey.plan(layout, tokens)?;
     operator.check_name_is_free(&plan)?;
-    Box::pin(operator.check_no_live_namesake(&plan)).await?;
+    operator.check_no_live_namesake(&plan).await?;
     let encryption = match (is_encrypted(&plan).await, arguments.no_encryption) {
         (true, _) => Encryption::require(&plan, &[]).await?,
         (false, true) => Encryption::Declined,
@@ -148,13 +148,13 @@ async fn finish(plan: &Plan, encryption: &Encryption, operator: &Operator) -> Re
         .await?;
     wait::healthy(plan, server, |_| true).await?;
     // The login comes first, so that the operator can look into a cluster that fails the checks.
-    let login = Box::pin(operator.log_in(plan, server)).await?;
+    let login = operator.log_in(plan, server).await?;
     let proof = Proof {
         plan,
         is_encrypted: encryption.is_on(),
         is_new_swarm: plan.parts().all(|part| part.candidate.swarm().is_none()),
     };
-    Box::pin(proof.run(Manager::Host(server))).await?;
+    proof.run(Manager::Host(server)).await?;
     let name = plan.cluster_name();
     output::line(&format!("\nThe cluster {name} is healthy."))?;
     if !operator::report_login(login.as_deref(), server)? {

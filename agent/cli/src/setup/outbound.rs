@@ -12,7 +12,7 @@ use crate::terminal::table::clean;
 /// Prints a warning for each connection that fails. No alert is sent.
 pub(super) async fn check(plan: &Plan) {
     let servers = plan.parts().filter(|part| part.node.role == Role::Server);
-    let problems = join_all(servers.map(|part| Box::pin(problems(part)))).await;
+    let problems = join_all(servers.map(|part| problems(part))).await;
     problems.iter().flatten().for_each(report::warn);
 }
 

@@ -61,7 +61,7 @@ impl Survey {
         let labels: Vec<&str> = hosts.iter().map(Host::label).collect();
         output::line(&format!("Checking {}", swarmer_core::model::list(&labels)))?;
         // An upload would delay other responses, which would look like a wrong clock.
-        Box::pin(program::upload(&hosts, packages)).await?;
+        program::upload(&hosts, packages).await?;
         report::all(join_all(hosts.iter().map(Host::wait_for_earlier_run)).await)?;
         let mut candidates = report::all(join_all(hosts.iter().map(Host::inspect)).await)?;
         options.assign(&mut candidates)?;
@@ -86,7 +86,7 @@ impl Survey {
             members: &existing.members,
             is_opened: false,
         };
-        let outcome = Box::pin(test.choose(choices)).await?;
+        let outcome = test.choose(choices).await?;
         problems.extend(outcome.problems);
         // A cluster that exists holds its address itself.
         let is_new = existing.members.is_empty()
@@ -393,8 +393,8 @@ impl Plan {
     }
 
     pub(super) async fn apply(&self) -> Result<(), Failure> {
-        Box::pin(self.install()).await?;
-        Box::pin(self.start(|_| true)).await
+        self.install().await?;
+        self.start(|_| true).await
     }
 
     /// Makes the changes that come before the agents' start.
@@ -417,7 +417,7 @@ impl Plan {
                 members: &existing.members,
                 is_opened: true,
             };
-            report::check(Box::pin(test.run(addresses.clone())).await?.problems)?;
+            report::check(test.run(addresses.clone()).await?.problems)?;
         }
         for part in self.parts().filter(|part| part.candidate.has_old_data()) {
             let directory = part.host.shell.run(MOVE_OLD_DATA, b"").await?;
@@ -440,7 +440,7 @@ impl Plan {
                     && includes(part)
             };
             for part in self.parts().filter(|part| is_next(part, true)) {
-                Box::pin(self.apply_to(&part, Stage::Start)).await?;
+                self.apply_to(&part, Stage::Start).await?;
             }
             self.in_parallel(Stage::Start, |part| is_next(part, false))
                 .await?;
@@ -455,7 +455,7 @@ impl Plan {
         includes: impl Fn(&Part<'_>) -> bool,
     ) -> Result<(), Failure> {
         let runs = self.parts().filter(includes).map(|part| async move {
-            let result = Box::pin(self.apply_to(&part, stage)).await;
+            let result = self.apply_to(&part, stage).await;
             result.inspect_err(|failure| {
                 if self.survey.hosts.len() > 1 {
                     let text = failure.to_string();

@@ -15,13 +15,13 @@ pub(super) async fn upload(hosts: &[Host], mut source: Source) -> Result<(), Fai
     let architectures = join_all(hosts.iter().map(|host| architecture(&host.shell))).await;
     let mut chosen = Vec::new();
     for (host, architecture) in hosts.iter().zip(report::all(architectures)?) {
-        let package =
-            Box::pin(source.package(&architecture))
-                .await
-                .map_err(|failure| match failure {
-                    Failure::Other { found, next } => host.shell.failure(found, next),
-                    other => other,
-                })?;
+        let package = source
+            .package(&architecture)
+            .await
+            .map_err(|failure| match failure {
+                Failure::Other { found, next } => host.shell.failure(found, next),
+                other => other,
+            })?;
         if let Some(version) = package.version().filter(|version| *version != VERSION) {
             return Err(other_version(&host.shell, version));
         }
@@ -30,8 +30,8 @@ pub(super) async fn upload(hosts: &[Host], mut source: Source) -> Result<(), Fai
     let uploads = chosen
         .iter()
         .map(|(host, architecture, package)| async move {
-            Box::pin(unpack(host, package, architecture)).await?;
-            Box::pin(try_program(host)).await
+            unpack(host, package, architecture).await?;
+            try_program(host).await
         });
     report::all(join_all(uploads).await).map(drop)
 }

@@ -61,16 +61,16 @@ impl Proof<'_> {
             Manager::Host(host) => {
                 let mut network = host.start("overlay", &overlay).await?;
                 let inactive: Vec<String> = host.read(&mut network).await?;
-                let problems = Box::pin(self.check(Some(&overlay.name), None, &inactive)).await;
+                let problems = self.check(Some(&overlay.name), None, &inactive).await;
                 let _ = network.finish().await;
                 problems
             }
-            Manager::Member(engine) => Box::pin(self.check_with(engine, &overlay)).await,
-            Manager::Unreachable(cause) => Box::pin(self.check_alone(&cause)).await,
-            Manager::None => Box::pin(self.check(None, None, &[])).await,
+            Manager::Member(engine) => self.check_with(engine, &overlay).await,
+            Manager::Unreachable(cause) => self.check_alone(&cause).await,
+            Manager::None => self.check(None, None, &[]).await,
         };
         let mut problems = problems?;
-        problems.extend(Box::pin(ports::warnings(self.plan)).await?);
+        problems.extend(ports::warnings(self.plan).await?);
         report::check(problems)?.iter().for_each(report::warn);
         Ok(())
     }
@@ -79,7 +79,7 @@ impl Proof<'_> {
     async fn overlay(&self) -> Result<Overlay, Failure> {
         let mut host_mtu = None;
         if let Some(part) = self.plan.parts().next() {
-            let status = Box::pin(part.host.status()).await?;
+            let status = part.host.status().await?;
             host_mtu = smallest_mtu(status.members.iter().map(|member| &member.report));
         }
         Ok(Overlay {
@@ -95,21 +95,21 @@ impl Proof<'_> {
     async fn check_with(&self, engine: Engine, overlay: &Overlay) -> Result<Vec<Problem>, Failure> {
         let node = engine.name.clone();
         let engine = CheckEngine::new(engine);
-        if let Err(cause) = Box::pin(engine.create_network(overlay)).await {
-            return Box::pin(self.check_alone(&cause)).await;
+        if let Err(cause) = engine.create_network(overlay).await {
+            return self.check_alone(&cause).await;
         }
-        let problems = match Box::pin(engine.start_without_registry(&overlay.name)).await {
+        let problems = match engine.start_without_registry(&overlay.name).await {
             Ok(container) => {
                 let partner = container.address.map(|address| End {
                     node,
                     address,
                     engine: container.engine.clone(),
                 });
-                let problems = Box::pin(self.check(Some(&overlay.name), partner, &[])).await;
+                let problems = self.check(Some(&overlay.name), partner, &[]).await;
                 engine.remove(&container).await;
                 problems
             }
-            Err(cause) => Box::pin(self.check_alone(&cause)).await,
+            Err(cause) => self.check_alone(&cause).await,
         };
         engine.remove_network(&overlay.name).await;
         problems
@@ -133,8 +133,8 @@ impl Proof<'_> {
     ) -> Result<Vec<Problem>, Failure> {
         let mut attempts = 0;
         loop {
-            let checked = Box::pin(self.check_once(network, partner.clone(), inactive));
-            let (problems, is_blocked) = checked.await?;
+            let (problems, is_blocked) =
+                self.check_once(network, partner.clone(), inactive).await?;
             if !is_blocked || attempts == REJOIN_ATTEMPTS || !self.has_restarted_engine().await {
                 return Ok(problems);
             }
@@ -155,7 +155,7 @@ impl Proof<'_> {
             let script = format!(
                 "find /var/run/docker.pid -mmin -2 -newer {root}/swarm/certificates/swarm-node.crt"
             );
-            Box::pin(part.host.shell.run(&script, b"")).await.ok()
+            part.host.shell.run(&script, b"").await.ok()
         });
         let mut found = join_all(answers).await.into_iter().flatten();
         found.any(|path| !path.trim().is_empty())
@@ -176,7 +176,7 @@ impl Proof<'_> {
                     format!("{} was not checked, because {cause}", part.node.name),
                     "The nodes also check their network themselves. Run `swarmer status` in two minutes.",
                 )),
-                None => starts.push(Box::pin(self.start(part, network))),
+                None => starts.push(self.start(part, network)),
             }
         }
         let mut started = Vec::new();

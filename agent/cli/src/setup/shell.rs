@@ -167,7 +167,7 @@ impl Shell {
         what: &str,
         work: impl Future<Output = Result<T, Failure>>,
     ) -> Result<T, Failure> {
-        let result = tokio::time::timeout(limit, Box::pin(work)).await;
+        let result = tokio::time::timeout(limit, work).await;
         result.unwrap_or_else(|_| {
             let text = format!("{what} did not finish within {} s", limit.as_secs());
             Err(self.failure(text, "Check the host's load and its disks."))

@@ -64,7 +64,7 @@ struct Installation {
 
 pub(crate) async fn run(arguments: &Arguments) -> Result<(), Failure> {
     let limit = poll::timeout(&arguments.timeout)?;
-    let installations = Box::pin(find(arguments)).await.map_err(report::unchanged)?;
+    let installations = find(arguments).await.map_err(report::unchanged)?;
     if installations.is_empty() {
         return Ok(());
     }
@@ -96,7 +96,7 @@ pub(crate) async fn run(arguments: &Arguments) -> Result<(), Failure> {
         return output::line("This was a dry run. Nothing was changed.");
     }
     arguments.yes.confirm("Uninstall Swarmer", &[], false)?;
-    Box::pin(remove(&installations, &plan, arguments.force, limit))
+    remove(&installations, &plan, arguments.force, limit)
         .await
         .map_err(report::unfinished)?;
     let mut statuses = installations
@@ -114,7 +114,7 @@ pub(crate) async fn run(arguments: &Arguments) -> Result<(), Failure> {
 
 async fn find(arguments: &Arguments) -> Result<Vec<Installation>, Failure> {
     let hosts = host::connect(&arguments.hosts, &arguments.ssh).await?;
-    let found = report::all(join_all(hosts.into_iter().map(|host| Box::pin(inspect(host)))).await)?;
+    let found = report::all(join_all(hosts.into_iter().map(inspect)).await)?;
     Ok(found.into_iter().flatten().collect())
 }
 
@@ -125,11 +125,7 @@ async fn inspect(host: Host) -> Result<Option<Installation>, Failure> {
         host.directory
     );
     if host.shell.run(&copy, b"").await.is_err() {
-        Box::pin(program::upload(
-            std::slice::from_ref(&host),
-            Source::new(&[], None)?,
-        ))
-        .await?;
+        program::upload(std::slice::from_ref(&host), Source::new(&[], None)?).await?;
     }
     let candidate = host.inspect().await?;
     let facts = &candidate.facts;
@@ -188,7 +184,7 @@ async fn remove(
         std::cmp::Reverse(installation.candidate.config().map(|config| config.role))
     });
     for one in leaving {
-        Box::pin(leave(&one.host, force, limit)).await?;
+        leave(&one.host, force, limit).await?;
     }
     if plan.ends_cluster {
         for (one, departure) in all() {
@@ -212,7 +208,7 @@ async fn remove(
         let hosts: Vec<&Host> = dissolved
             .map(|(installation, _)| &installation.host)
             .collect();
-        Box::pin(last_containers::stop(&hosts)).await?;
+        last_containers::stop(&hosts).await?;
     }
     // Undoing the DNS setting restarts Docker, so the hosts of a Swarm that is kept take turns.
     let (kept, others): (Vec<_>, Vec<_>) = all().partition(|(installation, departure)| {
@@ -224,11 +220,11 @@ async fn remove(
     });
     let swarm = Vec::from_iter(kept.iter().map(|(installation, _)| &installation.host));
     for (one, departure) in kept {
-        let restart = Box::pin(undo(&one.host, departure));
+        let restart = undo(&one.host, departure);
         if force {
             restart.await?;
         } else {
-            Box::pin(last_containers::stop_during(&one.host, &swarm, restart)).await?;
+            last_containers::stop_during(&one.host, &swarm, restart).await?;
         }
     }
     let removals = others
@@ -259,10 +255,10 @@ async fn leave(host: &Host, force: bool, limit: Duration) -> Result<(), Failure>
     // The agent deletes the node's credentials as the last step of leaving.
     let missing = async || {
         is_paused.set(false);
-        if !Box::pin(host.inspect()).await?.facts.has_node_data {
+        if !host.inspect().await?.facts.has_node_data {
             return Ok(None);
         }
-        let status = Box::pin(host.status()).await?;
+        let status = host.status().await?;
         let mut members = status.members.iter();
         let own = members.find(|member| member.name == status.node);
         let waiting = own

@@ -62,7 +62,7 @@ pub(super) async fn until(
 }
 
 pub(super) async fn joined(plan: &Plan, observer: &Host) -> Result<(), Failure> {
-    let missing = async || Ok(not_joined(plan, &Box::pin(observer.status()).await?));
+    let missing = async || Ok(not_joined(plan, &observer.status().await?));
     until(
         "all nodes have joined",
         LIMIT,
@@ -81,7 +81,7 @@ pub(super) async fn healthy(
 ) -> Result<(), Failure> {
     let mut was_healthy = false;
     let missing = async || {
-        let status = Box::pin(observer.status()).await?;
+        let status = observer.status().await?;
         let mut findings = health::upgrade_blockers(&status);
         findings.extend(pending_rejoin(&status));
         findings.retain(|finding| counts(finding) && !codes::is_about_application(&finding.code));

@@ -194,7 +194,7 @@ async fn drive(begins: Begins, wanted: &Wanted, connect: &Connect<'_>) -> Result
     if begins == Begins::Undoing {
         preconditions::check_undo(last.as_ref(), wanted)?;
     }
-    let packages = Box::pin(wanted.packages.choose(&status)).await?;
+    let packages = wanted.packages.choose(&status).await?;
     let goes_on =
         |roll: &RollingUpgrade| roll.state != UpgradeState::Ended && begins != Begins::Undoing;
     let mut roll = match last.clone().filter(goes_on) {

@@ -90,7 +90,9 @@ impl Options {
         let likely = likely.unwrap_or_else(|| source.likely_architecture().to_owned());
         for member in &status.members {
             let architecture = member.fact(facts::ARCHITECTURE);
-            let package = Box::pin(source.package(architecture.as_ref().unwrap_or(&likely))).await;
+            let package = source
+                .package(architecture.as_ref().unwrap_or(&likely))
+                .await;
             let package = package.map_err(|failure| match failure {
                 Failure::Other { found, next } => {
                     Failure::new(format!("{}: {found}", member.name), next)
@@ -157,7 +159,7 @@ impl Choice {
         status: &ClusterStatus,
     ) -> Result<(), Failure> {
         for package in self.packages.values() {
-            Box::pin(push(connect, status, package)).await?;
+            push(connect, status, package).await?;
         }
         Ok(())
     }

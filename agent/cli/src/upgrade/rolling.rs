@@ -137,11 +137,11 @@ impl<'c> Orchestrator<'c> {
             if is_current {
                 self.wake();
                 self.hear(&last).await?;
-                if Box::pin(self.look(&last)).await? {
+                if self.look(&last).await? {
                     return Ok(());
                 }
             } else if self.roll.in_place && !self.roll.changes_site {
-                Box::pin(self.watch_hosts(&last)).await?;
+                self.watch_hosts(&last).await?;
             }
             tokio::time::sleep(POLL_INTERVAL).await;
         }

@@ -89,13 +89,7 @@ impl Api {
                     self.features().check_docker().await?;
                 }
                 let engine = self.parts.manager()?;
-                Ok(Box::pin(crate::deploys::previews::check(
-                    self.store(),
-                    engine,
-                    own,
-                    stack,
-                ))
-                .await?)
+                Ok(crate::deploys::previews::check(self.store(), engine, own, stack).await?)
             }
             _ if !grant.sees_stack(Some(stack)) => Err(Problem::Denied(format!(
                 "Permission denied: this {} token is for {}, not for {stack}",
@@ -113,7 +107,7 @@ impl Api {
         let Some(grant) = grant.filter(|grant| grant.stacks().is_some()) else {
             return Ok(());
         };
-        let spec = Box::pin(self.parts.manager()?.inspect_service_spec(name)).await?;
+        let spec = self.parts.manager()?.inspect_service_spec(name).await?;
         if self.sees_stack(request, stack_of(&spec)) {
             Ok(())
         } else {
@@ -149,7 +143,7 @@ impl Api {
     ) -> Option<Arc<Secrets>> {
         request.caller.grant.as_ref()?;
         Some(match (stack, self.parts.deploys()) {
-            (Some(stack), Ok(deploys)) => Box::pin(deploys.secrets(stack)).await,
+            (Some(stack), Ok(deploys)) => deploys.secrets(stack).await,
             _ => Arc::default(),
         })
     }

@@ -47,10 +47,8 @@ pub(crate) async fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<
         }
         Some(_) => None,
         None => {
-            Box::pin(restore_offline(
-                arguments, &options, existing, &data_dir, json,
-            ))
-            .await?
+            let restore = restore_offline(arguments, &options, existing, &data_dir, json);
+            Box::pin(restore).await?
         }
     };
     let Some(installed) = installed else {
@@ -60,16 +58,13 @@ pub(crate) async fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<
     installed.write_configuration(path).map_err(interrupted)?;
     let config = read_config(path)?;
     let client = AgentClient::new(Target::Socket(connect.socket_of(&config)));
-    let volumes = Box::pin(restore::start(
-        &installed, &client, path, &config, &show_step,
-    ))
-    .await?;
+    let volumes = restore::start(&installed, &client, path, &config, &show_step).await?;
     let has_volumes = restore::check_volumes(&volumes);
     let mut not_running = Vec::new();
     if has_volumes.is_ok() && installed.swarm_node.is_some() {
         show_step("Waiting until the services run");
         let read = async || connect::read(&client, "/v1/swarmer/swarm/services/").await;
-        not_running = Box::pin(services::wait(read)).await?;
+        not_running = services::wait(read).await?;
     }
     report::print(&installed, &volumes, &not_running, json)?;
     has_volumes?;
@@ -116,9 +111,9 @@ async fn restore_offline(
     }
     let source = arguments.source()?;
     let has_site = source.has_site;
-    let download = Box::pin(restore::begin(source, work, &show_step)).await?;
+    let download = restore::begin(source, work, &show_step).await?;
     arguments.check_original(&download.running_servers().await)?;
-    let site = Box::pin(RestoredSite::choose(&download, has_site)).await?;
+    let site = RestoredSite::choose(&download, has_site).await?;
     let (config, text) = match existing {
         Some(config) => (config, None),
         None => {
@@ -150,11 +145,9 @@ async fn restore_offline(
     }
     options.yes.confirm(arguments.question(), &lines, json)?;
     let prepare = || preparation.map_or(Ok(()), |preparation| preparation.make(&show_step));
-    Box::pin(restore::install(
-        download, &machine, text, prepare, &show_step,
-    ))
-    .await
-    .map(Some)
+    restore::install(download, &machine, text, prepare, &show_step)
+        .await
+        .map(Some)
 }
 
 fn selects_public_address(admin_network: &str) -> bool {

@@ -29,7 +29,7 @@ pub(super) fn hold_network(request: &Overlay, runtime: &Runtime) -> Result<(), F
         && request.is_new_swarm
     {
         let engine = LocalEngine::new(Path::new(SOCKET));
-        block_on(runtime, Box::pin(engine.fit_ingress(mtu))).map_err(|error| {
+        block_on(runtime, engine.fit_ingress(mtu)).map_err(|error| {
             Failure::new(
                 format!("cannot give the network ingress the hosts' MTU {mtu}: {error}"),
                 "",
@@ -37,17 +37,17 @@ pub(super) fn hold_network(request: &Overlay, runtime: &Runtime) -> Result<(), F
         })?;
     }
     let engine = CheckEngine::local(Path::new(SOCKET));
-    let inactive = block_on(runtime, Box::pin(engine.inactive_nodes()))?;
-    block_on(runtime, Box::pin(engine.create_network(request)))?;
+    let inactive = block_on(runtime, engine.inactive_nodes())?;
+    block_on(runtime, engine.create_network(request))?;
     let reported = report::line(&inactive).inspect(|()| wait_for_end_of_input());
-    block_on(runtime, Box::pin(engine.remove_network(&request.name)));
+    block_on(runtime, engine.remove_network(&request.name));
     reported
 }
 
 pub(super) fn run(request: &Check, runtime: &Runtime) -> Result<(), Failure> {
     let engine = CheckEngine::local(Path::new(SOCKET));
     let registry = format!("{}:{}", request.registry, request.registry_port);
-    let image = block_on(runtime, Box::pin(engine.pull(&registry))).map_err(|failure| {
+    let image = block_on(runtime, engine.pull(&registry)).map_err(|failure| {
         Failure::new(
             format!("Docker cannot pull from the cluster's registry: {failure}"),
             format!(
@@ -56,10 +56,7 @@ pub(super) fn run(request: &Check, runtime: &Runtime) -> Result<(), Failure> {
             ),
         )
     })?;
-    let started = block_on(
-        runtime,
-        Box::pin(engine.start(&image, request.network.as_deref())),
-    );
+    let started = block_on(runtime, engine.start(&image, request.network.as_deref()));
     let container = started.map_err(|failure| {
         Failure::new(
             format!("cannot start a container: {failure}"),
@@ -67,7 +64,7 @@ pub(super) fn run(request: &Check, runtime: &Runtime) -> Result<(), Failure> {
         )
     })?;
     let result = std::thread::scope(|scope| scope.spawn(|| probe(request, &container)).join());
-    block_on(runtime, Box::pin(engine.remove(&container)));
+    block_on(runtime, engine.remove(&container));
     result.unwrap_or_else(|panic| std::panic::resume_unwind(panic))
 }
 

@@ -94,9 +94,9 @@ pub(crate) fn run(command: &HostCommand) -> Result<(), Failure> {
         HostCommand::ChangeSite => site_change::run(&runtime()?),
         HostCommand::Overlay => check::hold_network(&input()?, &runtime()?),
         HostCommand::Check => check::run(&input()?, &runtime()?),
-        HostCommand::Backup => task::block_on(&runtime()?, Box::pin(restore::describe(input()?))),
-        HostCommand::Restore => task::block_on(&runtime()?, Box::pin(restore::run(input()?))),
-        HostCommand::Restored => task::block_on(&runtime()?, Box::pin(restore::finish())),
+        HostCommand::Backup => task::block_on(&runtime()?, restore::describe(input()?)),
+        HostCommand::Restore => task::block_on(&runtime()?, restore::run(input()?)),
+        HostCommand::Restored => task::block_on(&runtime()?, restore::finish()),
     }
 }
 

@@ -32,7 +32,7 @@ pub(super) async fn describe(source: BackupSource) -> Result<(), Failure> {
     .map_err(unchanged)?;
     let is_named = source.backup.is_some();
     let has_site = source.has_site;
-    let download = Box::pin(restore::begin(source, work, &|_| {})).await?;
+    let download = restore::begin(source, work, &|_| {}).await?;
     let installed = Installed::load(Path::new(DATA_DIR)).map_err(unchanged)?;
     if installed.is_some_and(|installed| is_named && installed.backup_time != download.backup.time)
     {
@@ -41,7 +41,7 @@ pub(super) async fn describe(source: BackupSource) -> Result<(), Failure> {
             "Run the command without --backup to finish that restore, or use blank hosts.",
         ));
     }
-    let site = Box::pin(RestoredSite::choose(&download, has_site)).await?;
+    let site = RestoredSite::choose(&download, has_site).await?;
     let state = download.state();
     let cluster = &download.cluster;
     let server = state.servers().next();
@@ -80,11 +80,11 @@ pub(super) async fn run(request: Restore) -> Result<(), Failure> {
     let path = Path::new(NODE_CONFIG);
     let installed = match Installed::load(Path::new(DATA_DIR)).map_err(unchanged)? {
         Some(installed) => installed,
-        None => Box::pin(install(request)).await?,
+        None => install(request).await?,
     };
     installed.write_configuration(path).map_err(interrupted)?;
     // The other hosts join even if a volume has failed, which `finish` reports.
-    let volumes = Box::pin(start(&installed, &on_step)).await?;
+    let volumes = start(&installed, &on_step).await?;
     let docker = read_config(path)?.docker;
     let port = LocalEngine::new(&docker.socket).data_port().await;
     if let Some(port) = port.filter(|port| *port != docker.data_port) {
@@ -103,12 +103,12 @@ async fn start(installed: &Installed, on_step: OnStep<'_>) -> Result<Vec<VolumeR
     let config = read_config(path)?;
     let socket = Connect::new(&Common::default()).socket_of(&config);
     let client = AgentClient::new(Target::Socket(socket));
-    Box::pin(restore::start(installed, &client, path, &config, on_step)).await
+    restore::start(installed, &client, path, &config, on_step).await
 }
 
 async fn install(request: Restore) -> Result<Installed, Failure> {
     let work = WorkDirectory::open(Path::new(DATA_DIR)).map_err(unchanged)?;
-    let download = Box::pin(restore::begin(request.source, work, &on_step)).await?;
+    let download = restore::begin(request.source, work, &on_step).await?;
     let [server_token, ..] = &download.tokens;
     let text = changes::config_text(&request.setup, files::text(daemon_json::PATH)?.as_deref());
     let text = text.replace(&request.placeholder, &server_token.expose());
@@ -122,19 +122,12 @@ async fn install(request: Restore) -> Result<Installed, Failure> {
         record.created_config = true;
         record.save()
     };
-    Box::pin(restore::install(
-        download,
-        &machine,
-        Some(text),
-        record_config,
-        &on_step,
-    ))
-    .await
+    restore::install(download, &machine, Some(text), record_config, &on_step).await
 }
 
 pub(super) async fn finish() -> Result<(), Failure> {
     if let Some(installed) = Installed::load(Path::new(DATA_DIR)).map_err(interrupted)? {
-        restore::check_volumes(&Box::pin(start(&installed, &|_| {})).await?)?;
+        restore::check_volumes(&start(&installed, &|_| {}).await?)?;
     }
     Installed::finish(Path::new(DATA_DIR)).map_err(interrupted)
 }

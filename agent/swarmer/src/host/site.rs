@@ -74,10 +74,7 @@ pub(super) fn problems(document: &str, runtime: &Runtime) -> Result<Vec<String>,
     let site = parse_without_files(document).map_err(Failure::Config)?;
     Ok(task::block_on(
         runtime,
-        Box::pin(swarmer_node::site::problems(
-            &SiteSettings::default(),
-            &site,
-        )),
+        swarmer_node::site::problems(&SiteSettings::default(), &site),
     ))
 }
 

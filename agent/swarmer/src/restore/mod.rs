@@ -52,7 +52,7 @@ pub(crate) async fn begin(
         replaces_keys: source.replaces_keys,
         token: source.token,
     };
-    Box::pin(Download::begin(source, work, on_step))
+    Download::begin(source, work, on_step)
         .await
         .map_err(unchanged)
 }
@@ -66,11 +66,9 @@ pub(crate) async fn install(
     prepare: impl FnOnce() -> Result<(), Failure>,
     on_step: OnStep<'_>,
 ) -> Result<Installed, Failure> {
-    Box::pin(download.finish(machine, on_step))
-        .await
-        .map_err(unchanged)?;
+    download.finish(machine, on_step).await.map_err(unchanged)?;
     prepare()?;
-    Box::pin(restore::install(&download, machine, config, on_step))
+    restore::install(&download, machine, config, on_step)
         .await
         .map_err(interrupted)
 }

@@ -30,7 +30,7 @@ impl RestoredSite {
                     own.describe()
                 )],
             }),
-            SiteChoice::OfBackup(settings) => Box::pin(Self::of_backup(settings)).await,
+            SiteChoice::OfBackup(settings) => Self::of_backup(settings).await,
             SiteChoice::Refused(address) => Err(Failure::new(
                 format!(
                     "this host's site settings have the floating IP address {address}, which a rehearsal could take from the original cluster"
@@ -45,7 +45,7 @@ impl RestoredSite {
 
     /// The new hosts may be in another network, where a proxy that does not answer would cut them off.
     async fn of_backup(mut settings: SiteSettings) -> Result<Self, Failure> {
-        let problems = Box::pin(site::problems(&SiteSettings::default(), &settings)).await;
+        let problems = site::problems(&SiteSettings::default(), &settings).await;
         if !problems.is_empty() {
             return Err(Failure::new(
                 format!(

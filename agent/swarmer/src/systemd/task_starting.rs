@@ -50,7 +50,7 @@ pub(crate) fn main(arguments: &Arguments) -> ExitCode {
             has_conflict = true;
             println!("cancel");
         });
-        match Box::pin(decision).await? {
+        match decision.await? {
             Admission::Start if has_conflict => println!("start"),
             Admission::Cancel if !has_conflict => println!("cancel"),
             admission => runs_again = admission == Admission::RunAgain,

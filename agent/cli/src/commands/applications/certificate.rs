@@ -227,7 +227,9 @@ async fn put(
         connect::ask(operator, Request::put(&path, body.clone())).await
     };
     connect::parse(
-        &Box::pin(Consent::NOT_GIVEN.send("Replace the certificate", accept, send)).await?,
+        &Consent::NOT_GIVEN
+            .send("Replace the certificate", accept, send)
+            .await?,
     )
 }
 

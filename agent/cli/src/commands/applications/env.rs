@@ -105,7 +105,7 @@ pub(crate) async fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<
         EnvCommand::Import { file, yes } => return import::run(connect, stack, file, *yes).await,
         EnvCommand::History => return history::list(connect, stack).await,
         EnvCommand::Undo { revision, deploy } => {
-            return Box::pin(history::undo(connect, stack, *revision, deploy)).await;
+            return history::undo(connect, stack, *revision, deploy).await;
         }
         EnvCommand::Forget { variable, yes } => {
             return history::forget(connect, stack, variable, *yes).await;
@@ -142,13 +142,7 @@ pub(crate) async fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<
             deploy
         }
     };
-    Box::pin(deploy::run(
-        connect,
-        stack,
-        &Change::Values(change),
-        options,
-    ))
-    .await
+    deploy::run(connect, stack, &Change::Values(change), options).await
 }
 
 fn joined<'n>(names: impl IntoIterator<Item = &'n String>) -> String {

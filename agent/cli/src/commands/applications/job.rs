@@ -80,24 +80,19 @@ pub(crate) async fn run(command: &JobCommand, connect: &Connect<'_>) -> Result<(
         JobCommand::Ls { stack } => list(&client, stack.as_deref(), as_json).await,
         JobCommand::Run { job, detach } => {
             let name = find(&client, job).await?.name;
-            Box::pin(run_now(&client, &name, *detach, as_json)).await
+            run_now(&client, &name, *detach, as_json).await
         }
         JobCommand::Stop(job) => {
-            if Box::pin(abort_job(&job.project, &job.job, connect)).await? {
+            if abort_job(&job.project, &job.job, connect).await? {
                 Ok(())
             } else {
-                Box::pin(control::stop(
-                    &client,
-                    &find(&client, job).await?.name,
-                    as_json,
-                ))
-                .await
+                control::stop(&client, &find(&client, job).await?.name, as_json).await
             }
         }
         JobCommand::Pause(job) | JobCommand::Resume(job) => {
             let name = find(&client, job).await?.name;
             let pause = matches!(command, JobCommand::Pause(_));
-            Box::pin(control::set_paused(&client, &name, pause, as_json)).await
+            control::set_paused(&client, &name, pause, as_json).await
         }
         JobCommand::History(job) => {
             let job = find(&client, job).await?;
@@ -172,7 +167,7 @@ async fn find(client: &AgentClient, wanted: &JobName) -> Result<JobOverview, Fai
             None => Err(text::unknown(&jobs, given)),
         }
     };
-    Box::pin(poll::until(Some(LEADER_TIMEOUT), look, check_status)).await
+    poll::until(Some(LEADER_TIMEOUT), look, check_status).await
 }
 
 fn check_status(problem: String) -> Failure {
@@ -211,14 +206,14 @@ async fn run_now(
             ),
         )
     };
-    let run: Run = Box::pin(poll::until(Some(LEADER_TIMEOUT), request, unconfirmed)).await?;
+    let run: Run = poll::until(Some(LEADER_TIMEOUT), request, unconfirmed).await?;
     let started = format!("Started run {} of {name}.", run.id);
     match (detach, as_json) {
         (true, true) => return output::json(&run),
         (true, false) => return output::line(&started),
         (false, _) => output::note(&format!("{started} It continues if you press Ctrl-C.")),
     }
-    let ended = Box::pin(wait_for_output(client, name, &run.id)).await?;
+    let ended = wait_for_output(client, name, &run.id).await?;
     print_output(&ended, as_json)?;
     let result = text::result(name, &ended.run, clock::unix_millis());
     if ended.run.state != RunState::Succeeded {
@@ -254,7 +249,7 @@ async fn wait_for_output(client: &AgentClient, name: &str, id: &str) -> Result<R
         found: format!("the result of run {id} of {name} is unknown: {why}"),
         next: format!("Run `swarmer job history {name}` when the cluster is reachable again."),
     };
-    Box::pin(poll::until(None, look, lost)).await
+    poll::until(None, look, lost).await
 }
 
 fn log_path(name: &str, run: Option<&str>) -> String {

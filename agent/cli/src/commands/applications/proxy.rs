@@ -151,7 +151,7 @@ pub(crate) async fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<
         Some(Act::Ui { host: None, .. }) => {
             drop(connect::ask(&operator, Request::delete(UI)).await?)
         }
-        Some(Act::Zone(arguments)) => return Box::pin(zone::run(arguments, connect)).await,
+        Some(Act::Zone(arguments)) => return zone::run(arguments, connect).await,
         Some(Act::Off) => drop(connect::ask(&operator, Request::delete(PROXY)).await?),
         // `main` has taken care of it.
         Some(Act::Serve { .. }) => return Ok(()),

@@ -170,7 +170,7 @@ fn in_project(volume: &str) -> Option<String> {
 pub(crate) async fn run(mut command: VolumeCommand, connect: &Connect<'_>) -> Result<(), Failure> {
     let client = connect.operator()?;
     ports::announce(&command, &client).await;
-    if let Some(done) = Box::pin(several::run(&command, &client, connect.json())).await {
+    if let Some(done) = several::run(&command, &client, connect.json()).await {
         return done;
     }
     let is_unknown = async |volume: &str| {
@@ -186,7 +186,7 @@ pub(crate) async fn run(mut command: VolumeCommand, connect: &Connect<'_>) -> Re
     {
         *volume = full;
     }
-    match Box::pin(carry_out(&command, client.clone(), connect.json())).await {
+    match carry_out(&command, client.clone(), connect.json()).await {
         Err(failure) => Err(several::suggest_flag(&command, &client, failure).await),
         done => done,
     }

@@ -33,7 +33,7 @@ pub struct Arguments {
 
 pub(crate) async fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<(), Failure> {
     if arguments.address.contains('@') {
-        return Box::pin(over_ssh(arguments, connect)).await;
+        return over_ssh(arguments, connect).await;
     }
     let text = token(arguments, connect)?;
     if RestrictedToken::is_restricted(&text) {

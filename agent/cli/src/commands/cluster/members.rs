@@ -58,7 +58,7 @@ enum Act {
 
 pub(crate) async fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<(), Failure> {
     match &arguments.act {
-        Some(Act::Add(arguments)) => Box::pin(add::add(arguments, connect)).await,
+        Some(Act::Add(arguments)) => add::add(arguments, connect).await,
         Some(Act::Remove { name, yes, force }) => remove(name, *yes, force, connect).await,
         Some(Act::Expect { voters, yes }) => expect(*voters, *yes, connect).await,
         None => list(&connect.to(arguments.of.as_ref())).await,

@@ -106,7 +106,7 @@ pub(crate) async fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<
         }
     }
     views.extend(first.ok().map(|status| (status, client)));
-    archive.add_report("", Box::pin(collector.ask_cluster(views)).await);
+    archive.add_report("", collector.ask_cluster(views).await);
     archive.save(arguments.output.as_deref(), connect.json())
 }
 

@@ -123,12 +123,12 @@ pub(crate) async fn run(command: &TokenCommand, connect: &Connect<'_>) -> Result
                 "All other tokens of this role will be",
             );
             revocation.confirm(*yes, &format!("Create a new {role} token"), cost)?;
-            Box::pin(revocation.end_login(connect)).await?;
+            revocation.end_login(connect).await?;
             make(&format!("{TOKENS}/rotate"), &json!({"Role": role}), connect).await?;
             revocation.report_remaining();
             Ok(())
         }
-        TokenCommand::Revoke { id, yes } => Box::pin(revoke(id, *yes, connect)).await,
+        TokenCommand::Revoke { id, yes } => revoke(id, *yes, connect).await,
         TokenCommand::List => list(connect).await,
     }
 }

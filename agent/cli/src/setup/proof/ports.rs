@@ -25,8 +25,7 @@ pub(super) async fn warnings(plan: &Plan) -> Result<Vec<Problem>, Failure> {
         .parts()
         .filter(|part| !part.host.shell.is_local())
         .collect();
-    let closed =
-        report::all(join_all(remote.iter().map(|part| Box::pin(closed_ports(part)))).await)?;
+    let closed = report::all(join_all(remote.iter().map(|part| closed_ports(part))).await)?;
     let mut hosts: BTreeMap<Vec<u16>, Vec<&str>> = BTreeMap::new();
     for (part, closed) in remote
         .iter()

@@ -9,6 +9,7 @@ use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
+use futures_util::future::LocalBoxFuture;
 use swarmer_core::config::Secret;
 use swarmer_core::config::SiteSettings;
 use swarmer_plan::offsite::normal_address;
@@ -77,15 +78,17 @@ impl Arguments {
         !self.hosts.is_empty()
     }
 
-    pub async fn over_ssh(&self, json: bool) -> Result<(), Failure> {
-        if json {
-            let next = "Leave out --json, and run `swarmer ps --json` afterwards.";
-            return Err(Failure::usage(
-                "a restore on other hosts has no JSON output",
-                next,
-            ));
-        }
-        Box::pin(over_ssh::run(self)).await
+    pub fn over_ssh(&self, json: bool) -> LocalBoxFuture<'_, Result<(), Failure>> {
+        Box::pin(async move {
+            if json {
+                let next = "Leave out --json, and run `swarmer ps --json` afterwards.";
+                return Err(Failure::usage(
+                    "a restore on other hosts has no JSON output",
+                    next,
+                ));
+            }
+            over_ssh::run(self).await
+        })
     }
 
     /// The options for a restore on this machine.

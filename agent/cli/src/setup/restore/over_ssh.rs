@@ -52,10 +52,11 @@ pub(super) async fn run(arguments: &Arguments) -> Result<(), Failure> {
         site: arguments.given_site()?,
         ..Existing::default()
     };
-    let survey = Survey::take(&arguments.hosts, &arguments.ssh, &arguments.setup, existing);
-    let survey = Box::pin(survey).await.map_err(report::unchanged)?;
-    let backup = Box::pin(read_backup(&survey, &source, arguments)).await?;
-    let checked = Box::pin(check(survey, source, &backup, arguments, &operator)).await;
+    let survey = Survey::take(&arguments.hosts, &arguments.ssh, &arguments.setup, existing)
+        .await
+        .map_err(report::unchanged)?;
+    let backup = read_backup(&survey, &source, arguments).await?;
+    let checked = check(survey, source, &backup, arguments, &operator).await;
     let mut restoration = checked.map_err(|failure| {
         Failure::Advised(Box::new(failure), "Nothing was restored.".to_owned())
     })?;
@@ -80,7 +81,7 @@ pub(super) async fn run(arguments: &Arguments) -> Result<(), Failure> {
         .setup
         .yes
         .confirm(arguments.question(), &lines, false)?;
-    let finished = Box::pin(restoration.finish(&operator)).await;
+    let finished = restoration.finish(&operator).await;
     services::verdict(&finished.map_err(report::unfinished)?, false)
 }
 
@@ -245,16 +246,16 @@ impl Restoration {
 
     /// Returns the services that do not run.
     async fn finish(&mut self, operator: &Operator) -> Result<Vec<services::NotRunning>, Failure> {
-        Box::pin(self.plan.install()).await?;
-        let summary = Box::pin(self.restore()).await?;
-        self.plan.tokens = Box::pin(self.create_tokens()).await?;
+        self.plan.install().await?;
+        let summary = self.restore().await?;
+        self.plan.tokens = self.create_tokens().await?;
         let plan = &self.plan;
         let first = self.first()?;
         let server = first.host;
-        Box::pin(plan.start(|part| part.node.name != first.node.name)).await?;
+        plan.start(|part| part.node.name != first.node.name).await?;
         wait::joined(plan, server).await?;
         let expect = plan.layout.cluster.expect;
-        let status = Box::pin(server.status()).await?;
+        let status = server.status().await?;
         // Servers may have been added since an interrupted run.
         if status.expect != Some(expect) && status.servers().count() <= expect as usize {
             server
@@ -265,15 +266,15 @@ impl Restoration {
             OF_THE_CLUSTER.contains(&finding.code.as_str())
                 || plan.parts().any(|part| part.node.name == finding.subject)
         };
-        Box::pin(wait::healthy(plan, server, counts)).await?;
-        let login = Box::pin(operator.log_in(plan, server)).await?;
+        wait::healthy(plan, server, counts).await?;
+        let login = operator.log_in(plan, server).await?;
         let proof = Proof {
             plan,
             is_encrypted: self.encryption.is_on(),
             is_new_swarm: false,
         };
-        Box::pin(proof.run(Manager::Host(server))).await?;
-        let not_running = Box::pin(wait_for_services(server)).await?;
+        proof.run(Manager::Host(server)).await?;
+        let not_running = wait_for_services(server).await?;
         let volumes = server.start("restored", &()).await?.finish().await;
         let name = plan.cluster_name();
         let lines = [summary, services::lines(&not_running)].concat();
@@ -315,7 +316,7 @@ impl Restoration {
         let restore = first
             .host
             .follow("restore", &request, |text| first.host.print(&text));
-        self.plan.start_with(&first, Box::pin(restore)).await
+        self.plan.start_with(&first, restore).await
     }
 
     /// Each host that has yet to join gets its own token.
@@ -337,5 +338,5 @@ impl Restoration {
 
 async fn wait_for_services(server: &Host) -> Result<Vec<services::NotRunning>, Failure> {
     output::line("Waiting until the services run")?;
-    services::wait(async || server.parse(&Box::pin(server.swarmer("ps --json")).await?)).await
+    services::wait(async || server.parse(&server.swarmer("ps --json").await?)).await
 }

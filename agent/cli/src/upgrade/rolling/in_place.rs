@@ -38,7 +38,7 @@ impl Orchestrator<'_> {
                 self.drain_only_node(member, status).await
             }
             UpgradeStep::Updates if let Some(site) = self.options.site.clone() => {
-                Box::pin(self.apply_site(&site, machine, member, status)).await
+                self.apply_site(&site, machine, member, status).await
             }
             UpgradeStep::Updates => {
                 let obstacle = super::quorum_obstacle(status, member);

@@ -186,8 +186,8 @@ pub(crate) async fn test(api: Api, request: Request) -> Outcome {
     let target = targets.get(name)?;
     let node = api.node();
     let others = request.query.has("all");
-    let others = others.then(|| Box::pin(ask_others(api.store(), node.id, name, target)));
-    let own = Box::pin(send_own(node, &key, name, target));
+    let others = others.then(|| ask_others(api.store(), node.id, name, target));
+    let own = send_own(node, &key, name, target);
     let (own, others) = tokio::join!(own, OptionFuture::from(others));
     let (others, untested) = others.unzip();
     let results = AlertTests {
@@ -223,7 +223,7 @@ pub(crate) async fn check_connections(api: Api, request: Request) -> Outcome {
     }
     let repository = async {
         let data_dir = &api.parts().config()?.data_dir;
-        let opened = Box::pin(offsite::check_access(&state, key, data_dir)).await;
+        let opened = offsite::check_access(&state, key, data_dir).await;
         Some(FailedConnection {
             to: "the off-site repository".to_owned(),
             error: Chain(&opened.err()?).to_string(),

@@ -171,7 +171,7 @@ const EVENTS: u64 = 200;
 pub(crate) async fn events(api: Api, request: Request) -> Outcome {
     let limit = request.query.some("limit").map(parse_uint).transpose()?;
     let limit = usize::try_from(limit.unwrap_or(EVENTS)).unwrap_or(usize::MAX);
-    let own = Box::pin(api.own_objects(&request)).await;
+    let own = api.own_objects(&request).await;
     let render = |state: &State| {
         let mut events = match request.query.some("subject") {
             Some(name) => events_about(state, name),

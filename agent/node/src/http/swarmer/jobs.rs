@@ -61,7 +61,7 @@ async fn controlled<'r>(api: &Api, request: &'r Request) -> Result<(&'r str, Job
     let (name, job) = named(api, request)?;
     if request.caller.is_deployer()
         && let Some(stack) = &job.stack
-        && let Some(refusal) = Box::pin(deploys.refusal_to_run(stack, name)).await?
+        && let Some(refusal) = deploys.refusal_to_run(stack, name).await?
     {
         return Err(Problem::Denied(refusal));
     }
@@ -77,7 +77,7 @@ async fn change(api: &Api, name: &str, edit: impl Fn(&mut Job)) -> Result<Job, R
         edit(job);
         Ok(())
     });
-    Box::pin(update).await
+    update.await
 }
 
 fn overview(name: String, job: Job, now: u64) -> JobOverview {
@@ -139,7 +139,7 @@ pub(crate) async fn run(api: Api, request: Request) -> Outcome {
         run = Some(job.request_run(name, &id, clock::unix_millis())?);
         Ok::<_, RequestError>(())
     });
-    Box::pin(update).await?;
+    update.await?;
     let is_new = |run: &&Run| before.runs.iter().all(|known| known.id != run.id);
     if let Some(run) = run.as_ref().filter(is_new) {
         let what = format!("run {} of job {name} was started manually", run.id);
@@ -244,7 +244,7 @@ pub(crate) async fn log(api: Api, request: Request) -> Outcome {
             found.is_cut = output.is_cut;
         }
     } else {
-        Box::pin(read_live_output(&api, &mut found)).await?;
+        read_live_output(&api, &mut found).await?;
     }
     let reply = api.output(&request, job.stack.as_deref(), &found).await;
     Ok(stamp_contact(&api, mode, reply))

@@ -29,8 +29,9 @@ async fn read(
         masked: secrets.as_deref(),
     };
     let members = cluster_nodes(&api.store().state());
-    let log = api.parts().manager()?.log_of(services, query, &members);
-    Ok(Reply::json(&Box::pin(log).await?))
+    let engine = api.parts().manager()?;
+    let log = engine.log_of(services, query, &members).await?;
+    Ok(Reply::json(&log))
 }
 
 pub(crate) async fn of_service(api: Api, request: Request) -> Outcome {

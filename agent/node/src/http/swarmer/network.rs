@@ -37,7 +37,7 @@ pub(crate) async fn show(api: Api) -> Outcome {
     let (encryption, _) = ENCRYPTION.read_or_default(&state).map_err(unreadable)?;
     let configured = api.parts().config().map(|config| &config.firewall);
     let firewall = configured.filter(|firewall| firewall.enabled);
-    let swarm = tokio::time::timeout(ENGINE_TIMEOUT, Box::pin(swarm(&api))).await;
+    let swarm = tokio::time::timeout(ENGINE_TIMEOUT, swarm(&api)).await;
     let swarm = swarm.ok().flatten().unwrap_or_default();
     let settings = NetworkSettings {
         encryption: encryption.enabled,

@@ -27,7 +27,7 @@ pub(crate) async fn recover(api: Api, request: Request) -> Outcome {
     // The recovery must not stop halfway when the client disconnects.
     let (done, result) = tokio::sync::oneshot::channel();
     let _ = task::spawn("recover", async move {
-        let _ = done.send(Box::pin(recoveries.recover(confirmed.as_ref())).await);
+        let _ = done.send(recoveries.recover(confirmed.as_ref()).await);
     });
     match result.await.map_err(Problem::failed)? {
         Ok(plan) => Ok(Reply::json(&plan)),

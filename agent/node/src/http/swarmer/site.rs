@@ -42,7 +42,7 @@ pub(crate) async fn check(api: Api, request: Request) -> Outcome {
         .map(|config| LocalEngine::new(&config.docker.socket));
     let is_engine_outdated = match engine {
         Some(engine) => {
-            let info = Box::pin(engine.get("info", "/info")).await;
+            let info = engine.get("info", "/info").await;
             info.is_ok_and(|info| !missing_in_engine(&wanted, &info).is_empty())
         }
         None => false,

@@ -144,7 +144,7 @@ async fn remove_stack(
     // `swarmer down --volumes` must find the volumes later, also those of a stack that Docker has deployed.
     let present = deploys.present(name).await?;
     deploys.remember(name, &present.services).await?;
-    Box::pin(deploys.record_host_directories(name)).await?;
+    deploys.record_host_directories(name).await?;
     let was_deployed = deploys.removed(name).await?;
     let removed = engine.remove_stack(name).await?;
     if was_deployed {
@@ -221,19 +221,20 @@ async fn submit(
         accepted.0.insert(risks::DATA_MISSING.to_owned());
     }
     let server = server(api)?;
-    let plan = Box::pin(server.admit(DeployRequest {
-        content,
-        source,
-        verdict,
-        by: request.caller.operator(),
-        pattern: request.caller.pattern().map(str::to_owned),
-        is_dry_run: query.has("dry_run"),
-        converts: query.has("convert"),
-        shows_values: query.has("show_values"),
-        accepted,
-        confirmed_plan: query.some("plan").map(str::to_owned),
-    }))
-    .await?;
+    let plan = server
+        .admit(DeployRequest {
+            content,
+            source,
+            verdict,
+            by: request.caller.operator(),
+            pattern: request.caller.pattern().map(str::to_owned),
+            is_dry_run: query.has("dry_run"),
+            converts: query.has("convert"),
+            shows_values: query.has("show_values"),
+            accepted,
+            confirmed_plan: query.some("plan").map(str::to_owned),
+        })
+        .await?;
     await_written(api, request, &name, &plan).await?;
     Ok(plan)
 }

@@ -87,7 +87,7 @@ pub(crate) async fn create(api: Api, request: Request) -> Outcome {
     let new = new(name(&request)?.to_owned(), &request)?;
     let what = format!("{} was created: {} x {}", new.name, new.replicas, new.image);
     let subject = Subject::Service(new.name.clone());
-    Box::pin(api.parts().manager()?.create_service(new)).await?;
+    api.parts().manager()?.create_service(new).await?;
     done(&api, &request, subject, what).await
 }
 
@@ -136,7 +136,7 @@ async fn spec_to_change(
         return Ok(spec);
     }
     let deploys = api.parts().deploys()?;
-    match Box::pin(deploys.refusal_to_maintain(&spec, change)).await? {
+    match deploys.refusal_to_maintain(&spec, change).await? {
         Some(why) => Err(Problem::Denied(format!("Permission denied: {why}"))),
         None => Ok(spec),
     }
@@ -150,12 +150,12 @@ async fn check_change(
 ) -> Result<ChangeCheck, Problem> {
     let members = cluster_nodes(&api.store().state());
     let engine = api.parts().manager()?;
-    let mut check = Box::pin(engine.check_change(name, change, &members)).await?;
+    let mut check = engine.check_change(name, change, &members).await?;
     if matches!(
         change,
         ServiceChange::Restart | ServiceChange::Stop | ServiceChange::Replicas(0)
     ) {
-        let status = Box::pin(super::cluster_status::cluster_status(api)).await;
+        let status = super::cluster_status::cluster_status(api).await;
         let with_files: Vec<_> = status
             .members
             .iter()
@@ -197,7 +197,9 @@ pub(crate) async fn create_run(api: Api, request: Request) -> Outcome {
         };
         api.store().update(PROJECTS.named(&stack.name), add).await?;
     }
-    Box::pin(deploys.create_run(&stack, login.as_ref().map(Secret::expose))).await?;
+    deploys
+        .create_run(&stack, login.as_ref().map(Secret::expose))
+        .await?;
     Ok(Reply::json(&()))
 }
 
@@ -215,8 +217,8 @@ pub(crate) async fn update(api: Api, request: Request) -> Outcome {
         ServiceChange::Start => "was started".to_owned(),
     };
     let engine = api.parts().manager()?;
-    let writers = Box::pin(engine.writers(&spec)).await?;
-    Box::pin(engine.change_after(&writers, name, change)).await?;
+    let writers = engine.writers(&spec).await?;
+    engine.change_after(&writers, name, change).await?;
     let subject = Subject::Service(name.to_owned());
     done(&api, &request, subject, format!("{name} {what}")).await
 }
@@ -322,7 +324,7 @@ pub(crate) async fn leader(api: Api) -> Outcome {
 }
 
 pub(crate) async fn hand_over(api: Api, request: Request) -> Outcome {
-    let handed_over = Box::pin(engine_unit(&api)?.give_up_leadership()).await;
+    let handed_over = engine_unit(&api)?.give_up_leadership().await;
     handed_over.map_err(|error| match error {
         HandOverError::Work(error) => Problem::Failed(error.to_string()),
         error => Problem::Bad(error.to_string()),
@@ -343,7 +345,9 @@ pub(crate) async fn set_availability(api: Api, request: Request) -> Outcome {
     let (_, availability) = *found.ok_or_else(|| Problem::Bad(AVAILABILITY.to_owned()))?;
     let engine = api.parts().manager()?;
     if availability != Availability::Pause {
-        Box::pin(engine.protect_writers_on(&node, availability == Availability::Drain)).await?;
+        engine
+            .protect_writers_on(&node, availability == Availability::Drain)
+            .await?;
     }
     engine.set_availability(&node, availability).await?;
     if let Err(error) = forget_pause(api.store(), &node).await {

@@ -21,9 +21,9 @@ pub(super) async fn list_services(api: &Api, request: &Request) -> Outcome {
     let failing = if sites.is_empty() {
         Vec::new()
     } else {
-        Box::pin(super::cluster_status::failing_routes(api)).await
+        super::cluster_status::failing_routes(api).await
     };
-    let mut services = Box::pin(engine.service_overviews(&members, &failing)).await?;
+    let mut services = engine.service_overviews(&members, &failing).await?;
     super::jobs::add_results(&api.store().state(), &mut services);
     services.retain(|service| api.sees_stack(request, service.stack.as_deref()));
     for site in sites {
@@ -54,7 +54,7 @@ pub(crate) async fn list_tasks(api: Api, request: Request) -> Outcome {
     api.check_service(&request, name).await?;
     let engine = api.parts().manager()?;
     let members = cluster_nodes(&api.store().state());
-    let (service_id, mut tasks) = Box::pin(engine.task_overviews(name, &members)).await?;
+    let (service_id, mut tasks) = engine.task_overviews(name, &members).await?;
     if request.query.has("stats") {
         let usage = read_usage(&api, &service_id, &tasks).await;
         for task in &mut tasks {

@@ -31,7 +31,7 @@ pub(crate) async fn engine_stopping(api: Api) -> Outcome {
         }
     };
     // The floating IP address would lead to published ports that are closed.
-    let release = Box::pin(super::site::release(&api));
+    let release = super::site::release(&api);
     tokio::join!(take_containers_out_of_dns(&api), hand_over, release).0?;
     Ok(Reply::empty())
 }
@@ -40,8 +40,9 @@ pub(crate) async fn engine_stopping(api: Api) -> Outcome {
 pub(crate) async fn task_starting(api: Api, request: Request) -> Outcome {
     let start = serde_json::from_slice(&request.body).map_err(Problem::bad)?;
     let manager = api.parts().manager().ok();
-    let answer = ask_about_start(api.store(), manager, api.node().id, start);
-    let answer = Box::pin(answer).await.map_err(Problem::failed)?;
+    let answer = ask_about_start(api.store(), manager, api.node().id, start)
+        .await
+        .map_err(Problem::failed)?;
     Ok(Reply::json(&answer))
 }
 
@@ -102,7 +103,7 @@ pub(crate) async fn last_lines(api: Api, request: Request) -> Outcome {
 /// This host's part of the archive of `swarmer support`.
 pub(crate) async fn support(api: Api) -> Outcome {
     let config = api.parts().config().ok_or(Problem::Starting)?;
-    let report = Box::pin(HostReport::collect(Ok(config))).await;
+    let report = HostReport::collect(Ok(config)).await;
     Ok(Reply::json(&report))
 }
 

@@ -47,7 +47,7 @@ pub(super) async fn named<'r>(
 
 /// For a token that is limited to stacks, the volumes of others do not exist.
 async fn check_visible(api: &Api, request: &Request, name: &str) -> Result<(), VolumeError> {
-    match Box::pin(api.own_objects(request)).await {
+    match api.own_objects(request).await {
         Some(own) if !own.volumes.contains(name) => Err(VolumeError::Unknown(name.to_owned())),
         _ => Ok(()),
     }

@@ -47,7 +47,7 @@ pub(super) async fn run(arguments: &Arguments, json: bool) -> Result<(), DemoErr
         biased;
         () = &mut signal => Err(DemoError::Interrupted),
         () = removed(&recorded) => Err(DemoError::Interrupted),
-        started = progress::during("Starting the nodes", Box::pin(start(&mut demo))) => started,
+        started = progress::during("Starting the nodes", start(&mut demo)) => started,
     };
     let printed = started.and_then(|()| {
         if json {

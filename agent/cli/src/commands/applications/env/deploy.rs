@@ -119,7 +119,7 @@ pub(super) async fn run(
         return Ok(());
     };
     if let Failure::Other { next, .. } | Failure::TimedOut { next, .. } = &mut failure {
-        *next = Box::pin(way_back(connect, stack, plan.variable_revision)).await;
+        *next = way_back(connect, stack, plan.variable_revision).await;
     }
     Err(failure)
 }

@@ -32,7 +32,7 @@ pub(crate) async fn stop_run(client: &AgentClient, name: &str) -> Result<Option<
             },
         )
     };
-    Box::pin(poll::until(Some(LEADER_TIMEOUT), look, check_status)).await?;
+    poll::until(Some(LEADER_TIMEOUT), look, check_status).await?;
     Ok(Some(run))
 }
 

@@ -191,7 +191,7 @@ pub(super) async fn lose_contact(engine: &Engine) -> Failure {
     let mut missed = 0;
     while missed < MISSED_PINGS {
         tokio::time::sleep(PING_INTERVAL).await;
-        let answered = Box::pin(engine.call(Request::get("/_ping"))).await.is_ok();
+        let answered = engine.call(Request::get("/_ping")).await.is_ok();
         missed = if answered { 0 } else { missed + 1 };
     }
     disconnected(engine)
@@ -288,7 +288,7 @@ async fn follow_size(engine: &Engine, process: &str, has_tty: bool) {
         if let Some((rows, columns)) = raw_mode::size() {
             let path = format!("{process}/resize?h={rows}&w={columns}");
             // The process may have ended.
-            let _ = Box::pin(engine.call(post(&path))).await;
+            let _ = engine.call(post(&path)).await;
         }
         resized.recv().await;
     }

@@ -93,9 +93,9 @@ pub(crate) async fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<
     let name = name(service);
     let spec = spec_of(service);
     let copy = async |containers: &[Container]| match (is_upload, containers) {
-        (false, [container, ..]) => Box::pin(download(arguments, container, path)).await,
-        _ if from == STREAM => Box::pin(upload_stream(containers, path)).await,
-        _ => Box::pin(upload(arguments, containers, path)).await,
+        (false, [container, ..]) => download(arguments, container, path).await,
+        _ if from == STREAM => upload_stream(containers, path).await,
+        _ => upload(arguments, containers, path).await,
     };
     let copy = async |containers: &[Container]| {
         copy(containers).await.map_err(|failure| match failure {
@@ -115,7 +115,7 @@ pub(crate) async fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<
         ));
     } else {
         let copy = async |container: Container| copy(&[container]).await;
-        Box::pin(in_temporary_container(&services, service, copy)).await?;
+        in_temporary_container(&services, service, copy).await?;
     }
     if is_upload && !is_mounted(spec, path) {
         output::note(&format!(

@@ -65,7 +65,7 @@ pub(crate) async fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<
     }
     let mut signals = Signals::catch()?;
     tokio::select! {
-        code = Box::pin(attach::execute(&container, config, options)) => Failure::of_child(code?),
+        code = attach::execute(&container, config, options) => Failure::of_child(code?),
         signal = signals.next() => Err(ended_by(signal)),
     }
 }

@@ -57,7 +57,7 @@ impl LogStream {
             "/logs?stdout=1&stderr=1&timestamps=1{}",
             range.query()
         ));
-        let body = match Box::pin(container.engine.stream(Request::get(&path))).await {
+        let body = match container.engine.stream(Request::get(&path)).await {
             Err(Failure::Refused {
                 status: 404 | 409, ..
             }) => None,

@@ -108,7 +108,7 @@ type Cursors = BTreeMap<String, i128>;
 
 pub(crate) async fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<(), Failure> {
     if connect.restricted()?.is_some() {
-        return Box::pin(restricted::run(arguments, connect)).await;
+        return restricted::run(arguments, connect).await;
     }
     let services = Services::load(&arguments.project, connect).await?;
     let selected = services.several(&arguments.services)?;
@@ -136,10 +136,10 @@ pub(crate) async fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<
         }
     }
     let printed = async {
-        let cursors = Box::pin(print_history(&services, &sources, arguments, &mut printer)).await?;
+        let cursors = print_history(&services, &sources, arguments, &mut printer).await?;
         printer.flush()?;
         if arguments.follow {
-            Box::pin(follow::run(&services, arguments, cursors, &mut printer)).await
+            follow::run(&services, arguments, cursors, &mut printer).await
         } else {
             Ok(())
         }

@@ -77,7 +77,7 @@ pub(crate) async fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<
             .map_err(unavailable)?;
         let address = listener.local_addr().map_err(unavailable)?;
         // The service may still be starting, so a closed port is only reported.
-        match Box::pin(forwarder.open(remote)).await {
+        match forwarder.open(remote).await {
             Err(refused @ Failure::Refused { status: 502, .. }) => forwarder.report(&refused),
             opened => drop(opened?),
         }
@@ -98,7 +98,7 @@ pub(crate) async fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<
         tokio::select! {
             ((accepted, remote), ..) = select_all(accepts), if connections.len() < MAX_CONNECTIONS => {
                 let (client, _) = accepted.map_err(|error| Failure::file("accept", "a connection", error))?;
-                connections.push(Box::pin(forwarder.serve(client, remote)));
+                connections.push(forwarder.serve(client, remote));
             }
             Some(()) = connections.next() => {}
         }
@@ -115,10 +115,10 @@ impl Forwarder<'_> {
     }
 
     async fn serve(&self, mut client: TcpStream, port: u16) {
-        let mut opened = Box::pin(self.open(port)).await;
+        let mut opened = self.open(port).await;
         // A node may have died or joined since the last attempt.
         if opened.is_err() && self.services.engines.refresh().await.is_ok() {
-            opened = Box::pin(self.open(port)).await;
+            opened = self.open(port).await;
         }
         match opened {
             Ok((engine, mut container)) => {

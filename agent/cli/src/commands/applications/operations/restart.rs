@@ -153,7 +153,7 @@ pub(crate) async fn restart(
             continue;
         }
         let query = "restart".to_owned();
-        let check = Box::pin(check(&services, name, &query)).await?;
+        let check = check(&services, name, &query).await?;
         // A maintainer cannot change the update order, and must accept its risk instead.
         let is_operator = services.engines.is_operator();
         let changes_order = is_operator && check.start_first_risk.is_some();
@@ -176,8 +176,7 @@ pub(crate) async fn restart(
         });
     }
     let confirmation = confirm("Restart anyway", &risks, changes.len(), options)?;
-    let work = carry_out(&services, &changes, &confirmation, options, connect.json());
-    Box::pin(work).await?;
+    carry_out(&services, &changes, &confirmation, options, connect.json()).await?;
     report(changes.iter(), connect.json())
 }
 
@@ -196,7 +195,7 @@ pub(crate) async fn scale(
             return Err(Failure::usage(format!("{name} is named twice"), ""));
         }
         let query = format!("replicas={count}");
-        let check = Box::pin(check(&services, name, &query)).await?;
+        let check = check(&services, name, &query).await?;
         risks.extend(check.coded_risks());
         let unit = if *count == 1 { "replica" } else { "replicas" };
         changes.push(Change {
@@ -213,8 +212,7 @@ pub(crate) async fn scale(
         });
     }
     let confirmation = confirm("Scale anyway", &risks, changes.len(), options)?;
-    let work = carry_out(&services, &changes, &confirmation, options, connect.json());
-    Box::pin(work).await?;
+    carry_out(&services, &changes, &confirmation, options, connect.json()).await?;
     report(changes.iter(), connect.json())
 }
 
@@ -291,7 +289,7 @@ pub(super) async fn carry_out(
         Ok(())
     };
     let result: Result<(), Failure> = tokio::select! {
-        result = Box::pin(work) => result,
+        result = work => result,
         signal = signals.next() => Err(ended_by(signal)),
     };
     // Restoring the order while the restart continues could start a second writer.
@@ -350,7 +348,7 @@ async fn set_order(services: &Services, name: &str, order: &str) -> Result<(), F
             "Try again.",
         )
     };
-    Box::pin(poll::until(Some(Duration::from_secs(10)), update, failed)).await
+    poll::until(Some(Duration::from_secs(10)), update, failed).await
 }
 
 async fn wait(
@@ -444,5 +442,5 @@ async fn wait(
         found: format!("timed out while waiting for {why}"),
         next: next.clone(),
     };
-    Box::pin(poll::until(Some(timeout), poll, timed_out)).await
+    poll::until(Some(timeout), poll, timed_out).await
 }

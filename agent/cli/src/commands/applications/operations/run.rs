@@ -98,7 +98,7 @@ pub(crate) async fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<
         placement,
         directory: options.directory(),
     };
-    let local = Box::pin(volumes.add(&arguments.volumes, &mut overrides)).await?;
+    let local = volumes.add(&arguments.volumes, &mut overrides).await?;
     let command = Command {
         runner: Runner::new(
             services,
@@ -120,11 +120,11 @@ pub(crate) async fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<
             .confirm("Run it anyway", &risks, connect.json())?;
     }
     if arguments.process.detach {
-        return Box::pin(command.detach(connect.json())).await;
+        return command.detach(connect.json()).await;
     }
     let attended =
         async |session: &str, signals: &mut Signals| command.until_signal(session, signals).await;
-    Failure::of_child(Box::pin(command.runner.in_session(attended)).await?)
+    Failure::of_child(command.runner.in_session(attended).await?)
 }
 
 struct Command<'a> {
@@ -153,7 +153,7 @@ impl Command<'_> {
         let runner = &self.runner;
         let mut signals = Signals::catch()?;
         let started = tokio::select! {
-            started = Box::pin(runner.start(DETACHED, MainProcess::Command)) => started,
+            started = runner.start(DETACHED, MainProcess::Command) => started,
             signal = signals.next() => Err(ended_by(signal)),
         };
         if let Err(failure) = started {
@@ -169,7 +169,7 @@ impl Command<'_> {
         let mut command = Box::pin(self.execute(session));
         let signal = tokio::select! {
             result = &mut command => {
-                Box::pin(self.runner.explain_stop()).await;
+                self.runner.explain_stop().await;
                 return result;
             }
             signal = signals.next() => signal,
@@ -191,7 +191,7 @@ impl Command<'_> {
     async fn execute(&self, session: &str) -> Result<u8, Failure> {
         let runner = &self.runner;
         if let Some(container) = runner.start(session, MainProcess::Shell).await? {
-            return Box::pin(self.execute_in(&container)).await;
+            return self.execute_in(&container).await;
         }
         runner.remove().await;
         self.refuse_local_paths(&format!("the image has no {SHELL}"))?;
@@ -207,7 +207,7 @@ impl Command<'_> {
             "The image has no {SHELL}, so the command gets no input."
         ));
         match runner.start(session, MainProcess::Command).await? {
-            Some(container) => Box::pin(attach::follow_main_process(&container)).await,
+            Some(container) => attach::follow_main_process(&container).await,
             None => Err(runner.not_started("the image has no shell")),
         }
     }
@@ -216,18 +216,13 @@ impl Command<'_> {
         let mut copied = Vec::new();
         self.is_copying_in.set(true);
         for path in &self.local {
-            copied
-                .push(progress::during("Copying files", Box::pin(path.copy_in(container))).await?);
+            copied.push(progress::during("Copying files", path.copy_in(container)).await?);
         }
         let config = json!({ "Cmd": self.runner.plan.command(&image_config(container).await?) });
         self.is_copying_in.set(false);
-        let code = Box::pin(attach::execute(container, config, self.options)).await?;
+        let code = attach::execute(container, config, self.options).await?;
         for (path, copied) in self.local.iter().zip(copied) {
-            progress::during(
-                "Copying files back",
-                Box::pin(path.copy_back(container, copied)),
-            )
-            .await?;
+            progress::during("Copying files back", path.copy_back(container, copied)).await?;
         }
         Ok(code)
     }

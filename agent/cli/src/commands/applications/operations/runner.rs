@@ -103,12 +103,12 @@ impl<'a> Runner<'a> {
         let session =
             Session::create(&self.services.engines.agent, name(self.plan.service)).await?;
         let result = tokio::select! {
-            result = Box::pin(work(&session.id, &mut signals)) => result,
+            result = work(&session.id, &mut signals) => result,
             expired = session.keep_alive() => Err(expired),
         };
         // The servers finish the cleanup if a signal cuts it short.
         tokio::select! {
-            _ = Box::pin(async { tokio::join!(self.remove(), session.destroy()) }) => {}
+            _ = async { tokio::join!(self.remove(), session.destroy()) } => {}
             _ = signals.next() => {}
         }
         result
@@ -124,8 +124,8 @@ impl<'a> Runner<'a> {
     ) -> Result<Option<Container>, Failure> {
         let mut login = None;
         loop {
-            let name = Box::pin(self.create(owner, main, login.clone())).await?;
-            let (start, task) = Box::pin(self.wait(&name, main)).await?;
+            let name = self.create(owner, main, login.clone()).await?;
+            let (start, task) = self.wait(&name, main).await?;
             let why = match start {
                 Start::NoShell => return Ok(None),
                 Start::NoImage(why) => why,
@@ -196,7 +196,7 @@ impl<'a> Runner<'a> {
                     login: request.login.as_ref().map(Secret::expose),
                     ..Request::json("POST", "/services/create", &spec)
                 };
-                Box::pin(engines.manager(create)).await?;
+                engines.manager(create).await?;
             }
             Err(failure) => return Err(failure),
         }
@@ -214,7 +214,7 @@ impl<'a> Runner<'a> {
                 start => Poll::Done((start, task)),
             })
         };
-        let waiting = Box::pin(poll::until(None, poll, |why| self.not_started(&why)));
+        let waiting = poll::until(None, poll, |why| self.not_started(&why));
         progress::during("Starting a container", waiting).await
     }
 
@@ -256,7 +256,7 @@ impl<'a> Runner<'a> {
         let Some(spec) = created else { return };
         let service = format!("/services/{}", SpecView(&spec).name());
         for path in [service].into_iter().chain(own_files(&spec)) {
-            match Box::pin(self.services.engines.manager(Request::delete(&path))).await {
+            match self.services.engines.manager(Request::delete(&path)).await {
                 Ok(_) | Err(Failure::Refused { status: 404, .. }) => {}
                 Err(failure) => {
                     let name = path.rsplit('/').next().unwrap_or_default();
@@ -291,7 +291,7 @@ pub(super) async fn in_temporary_container(
             .await
         };
         tokio::select! {
-            result = Box::pin(work) => result,
+            result = work => result,
             signal = signals.next() => Err(ended_by(signal)),
         }
     };

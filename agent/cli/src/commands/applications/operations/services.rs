@@ -33,7 +33,7 @@ impl Services {
         project: &ProjectOptions,
         connect: &Connect<'_>,
     ) -> Result<Self, Failure> {
-        Self::of(Box::pin(Engines::connect(connect)).await?, project).await
+        Self::of(Engines::connect(connect).await?, project).await
     }
 
     /// For the commands that a maintainer may use too.
@@ -41,11 +41,7 @@ impl Services {
         project: &ProjectOptions,
         connect: &Connect<'_>,
     ) -> Result<Self, Failure> {
-        Self::of(
-            Box::pin(Engines::connect_to_maintain(connect)).await?,
-            project,
-        )
-        .await
+        Self::of(Engines::connect_to_maintain(connect).await?, project).await
     }
 
     async fn of(engines: Engines, project: &ProjectOptions) -> Result<Self, Failure> {
@@ -101,7 +97,7 @@ impl Services {
     }
 
     pub(super) async fn list(&self, path: &str) -> Result<Vec<Value>, Failure> {
-        let listed = Box::pin(self.engines.manager(Request::get(path))).await?;
+        let listed = self.engines.manager(Request::get(path)).await?;
         match listed {
             Value::Array(all) => Ok(all),
             Value::Null => Ok(Vec::new()),
@@ -128,7 +124,7 @@ impl Services {
             return Ok(selection::one(&self.list("/services").await?, None, name)?.clone());
         }
         let path = format!("/services/{name}");
-        Box::pin(self.engines.manager(Request::get(&path))).await
+        self.engines.manager(Request::get(&path)).await
     }
 
     pub(super) fn is_reachable(&self, node: &str) -> bool {

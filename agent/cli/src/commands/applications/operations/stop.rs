@@ -72,7 +72,7 @@ pub(crate) async fn stop(arguments: &StopArguments, connect: &Connect<'_>) -> Re
             output::note(&format!("{}. {}", obstacle.problem, obstacle.next));
             continue;
         }
-        let check = Box::pin(check(&services, name, "stop")).await?;
+        let check = check(&services, name, "stop").await?;
         risks.extend(check.coded_risks());
         if !is_named {
             risks.extend(services.outside_project(service));
@@ -95,11 +95,10 @@ pub(crate) async fn stop(arguments: &StopArguments, connect: &Connect<'_>) -> Re
     let count = steps.values().flatten().count();
     let confirmation = confirm("Stop anyway", &risks, count, options)?;
     for (rank, changes) in steps.iter().rev() {
-        let work = carry_out(&services, changes, &confirmation, options, connect.json());
-        Box::pin(work).await?;
+        carry_out(&services, changes, &confirmation, options, connect.json()).await?;
         if *rank == usize::MAX {
             for change in changes {
-                Box::pin(job::stop_run(&services.engines.agent, change.name)).await?;
+                job::stop_run(&services.engines.agent, change.name).await?;
             }
         }
     }
@@ -126,12 +125,10 @@ pub(crate) async fn abort_job(
     let name = name(service);
     let is_running = is_active(spec_of(service), &services.tasks(&[name]).await?);
     if is_running {
-        Box::pin(
-            services
-                .engines
-                .manager(Request::delete(&format!("/services/{name}"))),
-        )
-        .await?;
+        services
+            .engines
+            .manager(Request::delete(&format!("/services/{name}")))
+            .await?;
     }
     match (connect.json(), is_running) {
         (true, _) => output::json(&is_running.then(|| json!({ "service": name })))?,
@@ -180,7 +177,7 @@ pub(crate) async fn start(
             }
             continue;
         }
-        let check = Box::pin(check(&services, name, "start")).await?;
+        let check = check(&services, name, "start").await?;
         risks.extend(check.coded_risks());
         steps
             .entry(start_rank(name, &dependencies))
@@ -202,8 +199,9 @@ pub(crate) async fn start(
     let count = steps.values().flatten().count();
     let confirmation = confirm("Start anyway", &risks, count, options)?;
     for (position, changes) in steps.values().enumerate() {
-        let work = carry_out(&services, changes, &confirmation, options, connect.json());
-        let Err(failure) = Box::pin(work).await else {
+        let Err(failure) =
+            carry_out(&services, changes, &confirmation, options, connect.json()).await
+        else {
             continue;
         };
         let later = steps.values().skip(position + 1).flatten();

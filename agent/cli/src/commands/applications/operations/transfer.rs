@@ -97,7 +97,7 @@ impl Container {
         let (reader, writer) = io::pipe().map_err(failed)?;
         let written = spawn_blocking(move || write(writer));
         let sent = tokio::select! {
-            sent = Box::pin(self.put(directory, reader)) => sent,
+            sent = self.put(directory, reader) => sent,
             failure = lose_contact(&self.engine) => Err(failure),
         };
         match (result_of(written).await, sent) {
@@ -179,7 +179,7 @@ impl Container {
         unchanged: Stamps,
     ) -> Result<(), Failure> {
         let unpack = move |from| archive::unpack(io::BufReader::new(from), root_for, &unchanged);
-        for path in Box::pin(self.download(path, unpack)).await? {
+        for path in self.download(path, unpack).await? {
             let path = clean(&path.display().to_string());
             output::note(&format!(
                 "warning: {path} is left out, because it is a device or a pipe"

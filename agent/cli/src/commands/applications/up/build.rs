@@ -123,7 +123,7 @@ pub(super) async fn images(
     drop(listings);
     let mut images = Vec::new();
     for (build, context) in translation.builds.iter().zip(&contexts) {
-        images.push(Box::pin(builds.image(build, context, dry_run)).await?);
+        images.push(builds.image(build, context, dry_run).await?);
     }
     Ok(images)
 }
@@ -236,7 +236,7 @@ impl Builds<'_> {
             let reference = self.registry.name(name, &context.tag);
             return Ok(built((reference, ImageFacts::default()), true));
         }
-        let tag = Box::pin(self.build(build, context)).await?;
+        let tag = self.build(build, context).await?;
         let found = self
             .registry
             .image((name, &tag), &deployed, true)

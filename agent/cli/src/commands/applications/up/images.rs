@@ -104,7 +104,7 @@ pub(super) async fn prepare(
         images.require_known()?;
     }
     let built = build::images(connect, translation, session, options, dry_run);
-    for (build, image) in builds.iter().zip(Box::pin(built).await?) {
+    for (build, image) in builds.iter().zip(built.await?) {
         images.add_built(&build.services, &image);
     }
     Ok(images)

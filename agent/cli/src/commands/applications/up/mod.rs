@@ -139,14 +139,13 @@ pub(crate) async fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<
 async fn deploy(arguments: &Arguments, connect: &Connect<'_>) -> Result<(), Failure> {
     let options = arguments.options()?;
     let is_operator = connect.restricted()?.is_none();
-    let mut session = Box::pin(open_session(arguments, connect)).await?;
+    let mut session = open_session(arguments, connect).await?;
     // The server refuses such a stack, and the plan shows what a conversion would change.
     let is_refused = session.state.command == Some(Command::Deploy) && !arguments.convert;
     let dry_run = arguments.dry_run || is_refused;
     let may_ask = !dry_run && !connect.json() && arguments.yes.is_interactive();
     let (first, ca) = arguments.choices.settle(&mut session, may_ask, dry_run)?;
-    let images = images::prepare(connect, &mut session, &first, &arguments.build, dry_run);
-    let images = Box::pin(images).await?;
+    let images = images::prepare(connect, &mut session, &first, &arguments.build, dry_run).await?;
     let translation = images.translate(&session)?;
     let mut request = UpRequest {
         ca,
@@ -166,8 +165,8 @@ async fn deploy(arguments: &Arguments, connect: &Connect<'_>) -> Result<(), Fail
     add_lines(&mut plan, &session.project);
     let accept = risks::requested(arguments, &session, &mut plan);
     let mut found = input_checks::find(&session, &translation, &request, &plan);
-    found.extend(Box::pin(risks::find(arguments, connect, &session, &request, &plan)).await);
-    found.extend(Box::pin(source_data::find(connect, is_operator, &translation, &plan)).await);
+    found.extend(risks::find(arguments, connect, &session, &request, &plan).await);
+    found.extend(source_data::find(connect, is_operator, &translation, &plan).await);
     found.extend(data.risks.iter().cloned());
     plan.problems.extend(found.iter().cloned());
     plan.problems.extend(stacks::conversion(&plan, Command::Up));
@@ -233,7 +232,7 @@ async fn open_session(arguments: &Arguments, connect: &Connect<'_>) -> Result<Se
     for warning in &project.warnings {
         output::note(&format!("warning: {}", clean(warning)));
     }
-    let mut session = Box::pin(Session::open(connect, project)).await?;
+    let mut session = Session::open(connect, project).await?;
     session.variables = options.stored.revision;
     check_role(arguments, &session, connect)?;
     session.select(&arguments.services, !arguments.no_deps)?;
@@ -276,7 +275,7 @@ async fn prepare_volumes(
     data: &LocalData,
 ) -> Result<(), Failure> {
     let client = connect.operator()?;
-    Box::pin(data.copy(&client, &translation.stack)).await?;
+    data.copy(&client, &translation.stack).await?;
     let mut unpinned = deploy_pins::pinned_volumes(&translation.stack);
     unpinned
         .retain(|name| !session.state.services.is_empty() && !session.state.pinned.contains(name));
@@ -348,5 +347,5 @@ pub(super) async fn would_accept(file: &Path, name: &str, connect: Option<&Conne
         let plan = stack.plan("convert", &mut json!(request)).await?;
         Ok::<_, Failure>(!plan.problems.iter().any(|problem| problem.fails))
     };
-    Box::pin(attempt).await.unwrap_or(false)
+    attempt.await.unwrap_or(false)
 }

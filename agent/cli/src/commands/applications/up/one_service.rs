@@ -27,7 +27,7 @@ impl OneService {
         service: &str,
     ) -> Result<Self, Failure> {
         Ok(Self {
-            session: Box::pin(Session::open(connect, project)).await?,
+            session: Session::open(connect, project).await?,
             service: service.to_owned(),
         })
     }
@@ -39,7 +39,7 @@ impl OneService {
 
     /// Returns the service's specification and the project's stack, without building or pulling anything.
     pub(crate) async fn preview(self, connect: &Connect<'_>) -> Result<(Value, Stack), Failure> {
-        let (spec, translation) = Box::pin(self.translate(connect, true)).await?;
+        let (spec, translation) = self.translate(connect, true).await?;
         Ok((spec, translation.stack))
     }
 
@@ -62,7 +62,7 @@ impl OneService {
                 ),
             ));
         }
-        let (spec, translation) = Box::pin(self.translate(connect, false)).await?;
+        let (spec, translation) = self.translate(connect, false).await?;
         for note in &translation.notes {
             if note.is_warning && note.services.contains(&service) {
                 output::note(&format!("warning: {service}: {}", clean(&note.text)));

@@ -43,7 +43,7 @@ pub(super) async fn find(
     let mounts = Vec::from_iter(mounts.filter(|mount| replaced.contains(&mount.service)));
     if is_operator
         && !mounts.is_empty()
-        && let Err(failure) = Box::pin(add_written(connect, stack, &mounts, &mut found)).await
+        && let Err(failure) = add_written(connect, stack, &mounts, &mut found).await
     {
         output::note(&format!(
             "warning: cannot check whether the running containers have data outside of volumes: {failure}"
@@ -64,7 +64,7 @@ async fn add_written(
     for mount in mounts {
         let filters = json!({ "service": [format!("{stack}_{}", mount.service)] });
         let path = format!("/tasks?filters={}", escape(&filters.to_string()));
-        let tasks = Box::pin(engines.manager(Request::get(&path))).await?;
+        let tasks = engines.manager(Request::get(&path)).await?;
         let mut tasks = items(&tasks).map(TaskView::of);
         let Some(task) = tasks.find(|task| task.is_wanted() && task.state() == TaskState::Running)
         else {
@@ -72,7 +72,7 @@ async fn add_written(
         };
         let path = format!("/containers/{}/changes", task.container_id());
         let engine = engines.node(task.node_id())?;
-        let changes: Value = Box::pin(engine.call(Request::get(&path))).await?;
+        let changes: Value = engine.call(Request::get(&path)).await?;
         let written = items(&changes).filter(|change| change["Kind"] != DELETED);
         let written = Vec::from_iter(written.map(|change| string(&change["Path"])));
         let mount_points = Vec::from_iter(task.container().mounts().map(MountView::target));

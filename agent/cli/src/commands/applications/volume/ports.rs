@@ -34,8 +34,7 @@ enum Destination<'a> {
 
 /// Prints the notices on standard error. A failure to read the ports does not keep the command from running.
 pub(super) async fn announce(command: &VolumeCommand, client: &AgentClient) {
-    let Ok(found) = tokio::time::timeout(TIME_LIMIT, Box::pin(notices(command, client))).await
-    else {
+    let Ok(found) = tokio::time::timeout(TIME_LIMIT, notices(command, client)).await else {
         return output::note(
             "warning: cannot read the services' ports. A port in host mode moves to the volume's new node.",
         );

@@ -23,7 +23,7 @@ pub(super) async fn describe(
     for name in services {
         let path = format!("/v1/swarmer/swarm/crashes/{}", escape_path(name));
         let read = async { connect::read::<Vec<Series>>(&connect.operator()?, &path).await };
-        let all = Box::pin(read).await.unwrap_or_default();
+        let all = read.await.unwrap_or_default();
         for series in all.iter().filter(|series| series.last >= since) {
             let most_lines = if details {
                 usize::MAX

@@ -28,7 +28,7 @@ pub(crate) async fn remove(api: Api, request: Request) -> Outcome {
     let deploys = api.parts().deploys()?;
     if request.caller.grant.is_some() {
         request.caller.pattern().ok_or_else(|| Problem::Denied("Permission denied: removing a stack requires operator access, or the deployer token of a preview".to_owned()))?;
-        Box::pin(deploys.check_removal(stack)).await?;
+        deploys.check_removal(stack).await?;
     }
     let runs = deploys.present(stack).await?.command.is_some();
     let mut answer = RemovedPreview::default();
@@ -56,7 +56,7 @@ pub(crate) async fn remove(api: Api, request: Request) -> Outcome {
             deploys,
             images: api.parts().images().ok(),
         };
-        answer.report = Box::pin(purge.run(stack)).await?;
+        answer.report = purge.run(stack).await?;
     }
     Ok(Reply::json(&answer))
 }

@@ -46,8 +46,8 @@ pub(crate) async fn show(api: Api, request: Request) -> Outcome {
     let name = name(&api, &request).await?;
     let deploys = api.parts().deploys()?;
     let present = deploys.present(name).await?;
-    let inputs = Box::pin(deploys.inputs(name)).await?;
-    let undone_jobs = Box::pin(deploys.jobs_to_repeat(name)).await?;
+    let inputs = deploys.inputs(name).await?;
+    let undone_jobs = deploys.jobs_to_repeat(name).await?;
     let state = api.store().state();
     let (mut record, _) = PROJECTS.named(name).read_or_default(&state)?;
     record
@@ -116,7 +116,7 @@ pub(crate) async fn up(api: Api, request: Request) -> Outcome {
     }
     let mut others = None;
     if input.is_partial {
-        others = Box::pin(other_services(&api, &input)).await?;
+        others = other_services(&api, &input).await?;
     }
     let (others, skipped) = others.unzip();
     if let Some(others) = &others {
@@ -156,7 +156,7 @@ pub(crate) async fn up(api: Api, request: Request) -> Outcome {
         ..super::verdict(&request, input.commit)?
     };
     let source = Source::Project(Box::new(project));
-    let plan = Box::pin(submit(&api, &request, content, source, verdict)).await?;
+    let plan = submit(&api, &request, content, source, verdict).await?;
     Ok(Reply::json(&plan))
 }
 
@@ -200,26 +200,29 @@ pub(crate) async fn image(api: Api, request: Request) -> Outcome {
     let deployer_stack = first_stack.map(|own| stack.as_deref().unwrap_or(own));
     let engine = api.parts().manager()?;
     if let Some(stack) = deployer_stack
-        && let Some(why) =
-            Box::pin(api.parts().deploys()?.refusal_to_inspect(stack, &image)).await?
+        && let Some(why) = api
+            .parts()
+            .deploys()?
+            .refusal_to_inspect(stack, &image)
+            .await?
     {
         return Err(Problem::Denied(why));
     }
     api.store().linearize().await?;
     if let (Some(tag), Ok(images)) = (built, api.parts().images()) {
-        Box::pin(images.mark_built(&image, &tag, deployer_stack)).await?;
+        images.mark_built(&image, &tag, deployer_stack).await?;
     }
     let stored = async { api.parts().images().ok()?.config(&image).await };
     let mut answer = match stored.await {
         Some(config) => ImageAnswer::Found(facts::of_config(&config["config"], &config["history"])),
-        None if fetch => Box::pin(engine.fetch_image_facts(&image, &logins)).await,
+        None if fetch => engine.fetch_image_facts(&image, &logins).await,
         None => ImageAnswer::Unknown {
             reason: "no node has the image".to_owned(),
             wants_login: None,
         },
     };
     if !matches!(answer, ImageAnswer::Found(_))
-        && let Some(found) = Box::pin(on_nodes(&api, &image)).await?
+        && let Some(found) = on_nodes(&api, &image).await?
     {
         answer = ImageAnswer::Found(found);
     }
@@ -271,13 +274,7 @@ pub(crate) async fn discard_volumes(api: Api, request: Request) -> Outcome {
         if volume.shared_with.is_some() {
             return volume;
         }
-        let result = Box::pin(discard::discard(
-            store,
-            engine,
-            &volume.name,
-            &mut volume.set_aside,
-        ))
-        .await;
+        let result = discard::discard(store, engine, &volume.name, &mut volume.set_aside).await;
         volume.error = result.err().map(|error| Chain(&error).to_string());
         volume
     });
@@ -320,7 +317,7 @@ pub(crate) async fn import(api: Api, request: Request) -> Outcome {
             .remember(&stack.name, &stack.services)
             .await?;
         let services = ServiceVolumes::of_stack(&stack);
-        let position = Box::pin(import.begin(&services.collect::<Vec<_>>())).await?;
+        let position = import.begin(&services.collect::<Vec<_>>()).await?;
         return Ok(Reply::json(&position));
     };
     let position = ImportPosition {
@@ -328,10 +325,12 @@ pub(crate) async fn import(api: Api, request: Request) -> Outcome {
         token: parse_uint(token)?,
     };
     if !query.has("complete") {
-        let position = Box::pin(import.add(&position, request.body.clone())).await?;
+        let position = import.add(&position, request.body.clone()).await?;
         return Ok(Reply::json(&position));
     }
-    Box::pin(import.complete(&position, &api.parts().authority()?.data_key())).await?;
+    import
+        .complete(&position, &api.parts().authority()?.data_key())
+        .await?;
     let what = format!("volume {volume} was created on {node} from an operator's local data");
     record_event(&api, &request, Subject::Cluster, what, String::new()).await;
     Ok(Reply::json(&position))

@@ -24,7 +24,7 @@ pub(crate) async fn names(api: Api, request: Request) -> Outcome {
     stored.values.clear();
     if request.query.has("undeployed") {
         // The names must be listed even if the stack's definition was lost.
-        match Box::pin(api.parts().deploys()?.undeployed_variables(name)).await {
+        match api.parts().deploys()?.undeployed_variables(name).await {
             Ok(names) => stored.undeployed = names,
             Err(error) => {
                 tracing::warn!(stack = name, %error, "cannot compare the stack with its variables")
@@ -41,7 +41,7 @@ pub(crate) async fn export(api: Api, request: Request) -> Outcome {
 
 pub(crate) async fn change(api: Api, request: Request) -> Outcome {
     let (name, _) = read(&api, &request).await?;
-    Box::pin(submit_change(&api, &request, name, parsed(&request)?, None)).await
+    submit_change(&api, &request, name, parsed(&request)?, None).await
 }
 
 pub(crate) async fn history(api: Api, request: Request) -> Outcome {
@@ -56,7 +56,7 @@ pub(crate) async fn undo(api: Api, request: Request) -> Outcome {
     let number = parse_uint(number.ok_or_else(|| Problem::bad("the parameter undo is missing"))?)?;
     let history = api.parts().deploys()?.variable_history(name).await?;
     let change = history.undo(number).map_err(Problem::Bad)?;
-    Box::pin(submit_change(&api, &request, name, change, Some(number))).await
+    submit_change(&api, &request, name, change, Some(number)).await
 }
 
 pub(crate) async fn forget(api: Api, request: Request) -> Outcome {
@@ -99,7 +99,7 @@ async fn submit_change(
         is_store_only,
         accepted: request.accepted(),
     };
-    let plan = Box::pin(server(api)?.change_variables(change)).await?;
+    let plan = server(api)?.change_variables(change).await?;
     await_written(api, request, name, &plan).await?;
     Ok(Reply::json(&plan))
 }

@@ -177,7 +177,9 @@ pub(crate) async fn adopt(api: Api, request: Request) -> Outcome {
         key: api.parts().authority()?.data_key(),
     };
     let repository = record::repository(&restic.key, &adoption.to, adoption.env)?;
-    Box::pin(restic.adopt(name, &repository, adoption.key.expose())).await?;
+    restic
+        .adopt(name, &repository, adoption.key.expose())
+        .await?;
     let adopted = details(&api.store().state(), name)?;
     let what = format!(
         "volume {name} adopted the backup repository {}",

@@ -89,7 +89,7 @@ async fn poll(
     }
     if number % POLLS_PER_REFRESH == POLLS_PER_REFRESH - 1 {
         // The engines may answer even if this agent does not.
-        let _ = Box::pin(services.engines.refresh()).await;
+        let _ = services.engines.refresh().await;
     }
     let all = services.current().await?;
     let select =

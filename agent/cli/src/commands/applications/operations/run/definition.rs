@@ -48,7 +48,7 @@ impl Sources<'_> {
         let short = match deployed {
             Ok(service) if !from_project => {
                 if has_project && stack(service) == project {
-                    Box::pin(self.warn_of_differences(service)).await;
+                    self.warn_of_differences(service).await;
                 }
                 let service = service.clone();
                 let project = None;
@@ -64,7 +64,7 @@ impl Sources<'_> {
             .await?
             .load_with(short)?
         {
-            Some(project) => Box::pin(self.of_project(project, short)).await,
+            Some(project) => self.of_project(project, short).await,
             None => Err(deployed.err().unwrap_or_else(|| {
                 Failure::new(
                     format!("the project has no service {short:?}"),
@@ -87,7 +87,7 @@ impl Sources<'_> {
                 "Deploy the service first, or convert the stack with `swarmer up --convert`.",
             ));
         }
-        let (spec, mut stack) = Box::pin(one.prepare(self.connect)).await?;
+        let (spec, mut stack) = one.prepare(self.connect).await?;
         for network in self.services.list("/networks").await? {
             if NetworkView(&network).scope() == "swarm" {
                 stack.networks.remove(NetworkView(&network).name());
@@ -102,8 +102,7 @@ impl Sources<'_> {
     /// A project that cannot be compared never prevents the run.
     async fn warn_of_differences(&self, service: &Value) {
         let name = name(service);
-        let compared =
-            tokio::time::timeout(COMPARISON_TIMEOUT, Box::pin(self.differences(service))).await;
+        let compared = tokio::time::timeout(COMPARISON_TIMEOUT, self.differences(service)).await;
         let why = match compared {
             Ok(Ok(keys)) if keys.is_empty() => return,
             Ok(Ok(keys)) => {
@@ -138,7 +137,7 @@ impl Sources<'_> {
             return Ok(BTreeSet::new());
         }
         let (preview, networks, configs) = tokio::join!(
-            Box::pin(one.preview(self.connect)),
+            one.preview(self.connect),
             self.services.list("/networks"),
             self.services.list("/configs"),
         );

@@ -61,7 +61,7 @@ impl Volumes<'_> {
             } else if mount.source.is_empty() {
                 overrides.mounts.push(mount.spec("volume", ""));
             } else {
-                Box::pin(self.add_volume(mount, overrides)).await?;
+                self.add_volume(mount, overrides).await?;
             }
         }
         Ok(local)

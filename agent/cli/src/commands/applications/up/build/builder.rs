@@ -177,7 +177,7 @@ async fn announce<'n>(node: &'n Engine, image: &str) -> Option<Announcement<'n>>
         connection.read_u8().await.ok()?;
         Some(Box::new(connection) as Announcement<'n>)
     };
-    let answered = tokio::time::timeout(ANNOUNCE_TIMEOUT, Box::pin(exchange));
+    let answered = tokio::time::timeout(ANNOUNCE_TIMEOUT, exchange);
     answered.await.ok().flatten()
 }
 

@@ -198,7 +198,7 @@ impl DockerCli {
         tokio::select! {
             outcome = show(command, secrets) => outcome.map_err(failed),
             Err(error) = forward(&listener, node) => Err(failed(error)),
-            failure = Box::pin(lose_contact(node)) => Err(failure),
+            failure = lose_contact(node) => Err(failure),
         }
     }
 }
