@@ -70,7 +70,7 @@ pub(crate) async fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<
     if arguments.code {
         return code(&agent, connect.json()).await;
     }
-    connect::ask(&agent, http_client::Request::get("/v1/swarmer/status")).await?;
+    connect::get(&agent, "/v1/swarmer/status").await?;
     let (query, rights) = access(&agent, &connect).await?;
     let wanted = SocketAddr::from((Ipv4Addr::LOCALHOST, arguments.port));
     let cannot = |error| Failure::file("listen on", wanted, error);

@@ -8,7 +8,7 @@ use super::login;
 use super::operator_files::Addresses;
 use crate::failure::Failure;
 use swarmer_core::model::{ClusterStatus, MemberStatus, MemberSummary, Ports};
-use swarmer_runtime::http_client::{AgentClient, Answer, Request};
+use swarmer_runtime::http_client::{AgentClient, Answer};
 use swarmer_runtime::task::clock;
 
 const PATH: &str = "/v1/swarmer/status";
@@ -88,7 +88,7 @@ fn newest(found: Vec<ClusterStatus>) -> Option<ClusterStatus> {
 }
 
 pub async fn fetch_from(client: &AgentClient) -> Result<(Answer, ClusterStatus), Failure> {
-    let answer = connect::ask(client, Request::get(PATH)).await?;
+    let answer = connect::get(client, PATH).await?;
     let status = connect::parse(&answer)?;
     Ok((answer, status))
 }

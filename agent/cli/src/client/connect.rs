@@ -1,21 +1,19 @@
 //! Which agent a command talks to, and how.
 
+mod requests;
+
 use std::convert::Infallible;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
 
 use clap::Args;
-use serde::de::DeserializeOwned;
-use swarmer_api::responses::NO_LEADER_CODE;
 use swarmer_core::config::{Config, Secret};
-use swarmer_core::model::duration::{NEVER, ago};
-use swarmer_plan::risks;
-use swarmer_runtime::http_client::{
-    AgentClient, Answer, DEFAULT_HTTP, Request, Target, host_and_port,
-};
+use swarmer_runtime::http_client::{AgentClient, DEFAULT_HTTP, Target, host_and_port};
 use swarmer_runtime::pki::{CertStore, RestrictedToken, tls};
 
+pub use self::requests::{ask, parse, read};
+pub(crate) use self::requests::{ask_anyway, delete, get, note_stale, put, refused, successful};
 use super::default_cluster::Logins;
 use super::login;
 use super::operator_files::OperatorFiles;
@@ -370,87 +368,6 @@ pub(crate) fn https_addresses(text: &str) -> Result<Vec<String>, Failure> {
         Ok(host_and_port(address.trim_end_matches('/'), HTTPS_PORT)?)
     });
     each.collect()
-}
-
-/// Sends a request. Any status but 2xx is an error.
-pub async fn ask(client: &AgentClient, request: Request<'_>) -> Result<Answer, Failure> {
-    successful(client.send(request).await?)
-}
-
-pub(crate) fn successful(answer: Answer) -> Result<Answer, Failure> {
-    if answer.is_success() {
-        return Ok(answer);
-    }
-    Err(refused(&answer))
-}
-
-/// Like [`ask`] for a read. Without a leader, the node answers from its own state, and a note on standard error says so.
-pub(crate) async fn ask_anyway(client: &AgentClient, path: &str) -> Result<Answer, Failure> {
-    // A linearizable read would first wait several seconds for an election.
-    if !lacks_leader(client).await? {
-        let answer = client.send(Request::get(path)).await?;
-        if answer.is_success() {
-            return Ok(answer);
-        }
-        if answer.error_code.as_deref() != Some(NO_LEADER_CODE) {
-            return Err(refused(&answer));
-        }
-    }
-    let more = if path.contains('?') { '&' } else { '?' };
-    let answer = ask(client, Request::get(&format!("{path}{more}stale"))).await?;
-    let contact = ago(answer.contact.unwrap_or(NEVER));
-    output::note(&format!(
-        "The cluster has no leader, so this data from {} may be outdated. Last contact with a leader: {contact}.",
-        answer.from
-    ));
-    Ok(answer)
-}
-
-async fn lacks_leader(client: &AgentClient) -> Result<bool, Failure> {
-    let answer = client.send(Request::get("/v1/status/leader")).await?;
-    Ok(answer
-        .json::<String>()
-        .is_ok_and(|address| address.is_empty()))
-}
-
-/// Says on standard error that an answer to `--stale` may lack the newest writes.
-pub(crate) fn note_stale(answer: &Answer) {
-    output::note(&format!(
-        "This data is from the local state of {}, and may be outdated. Last contact with a leader: {}.",
-        answer.from,
-        ago(answer.contact.unwrap_or(NEVER))
-    ));
-}
-
-pub(crate) fn refused(answer: &Answer) -> Failure {
-    let code = answer.error_code.as_deref();
-    if code == Some(risks::PLAN_CHANGED) {
-        return Failure::PlanChanged;
-    }
-    if code == Some(risks::NOT_ACCEPTED)
-        && let Ok(refusal) = answer.json()
-    {
-        return Failure::Risks(refusal);
-    }
-    Failure::Refused {
-        from: answer.from.clone(),
-        status: answer.status,
-        text: match answer.text() {
-            text if text.is_empty() => "no reason was given".to_owned(),
-            text => text,
-        },
-    }
-}
-
-pub async fn read<T: DeserializeOwned>(client: &AgentClient, path: &str) -> Result<T, Failure> {
-    let answer = ask(client, Request::get(path)).await?;
-    parse(&answer)
-}
-
-pub fn parse<T: DeserializeOwned>(answer: &Answer) -> Result<T, Failure> {
-    answer
-        .json()
-        .map_err(|error| Failure::garbled(answer, &error))
 }
 
 #[cfg(test)]

@@ -281,11 +281,8 @@ fn is_outside(status: &ClusterStatus, swarm_id: &str) -> bool {
 /// Root on a server gets an operator's certificate from its agent. The key never leaves this process.
 pub(crate) async fn temporary_login(agent: &AgentClient) -> Result<Arc<ClientConfig>, Failure> {
     let key = NodeKey::generate()?;
-    let request = Request::put(
-        "/v1/swarmer/operator-certificate",
-        Csr::new(&key, "operator")?.der().to_vec(),
-    );
-    let signed: Value = match connect::ask(agent, request).await {
+    let csr = Csr::new(&key, "operator")?.der().to_vec();
+    let signed: Value = match connect::put(agent, "/v1/swarmer/operator-certificate", csr).await {
         Err(Failure::Refused { status: 400, .. }) => {
             return Err(Failure::new(
                 "a worker has no operator access to other nodes",

@@ -60,7 +60,7 @@ pub(crate) async fn put(
     query.extend(cas.map(|index| format!("cas={index}")));
     query.extend(flags.map(|flags| format!("flags={flags}")));
     let path = format!("{}?{}", path(key), query.join("&"));
-    let answer = connect::ask(client, Request::put(&path, body)).await?;
+    let answer = connect::put(client, &path, body).await?;
     check_applied(&answer, key, cas)
 }
 

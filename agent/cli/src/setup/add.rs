@@ -10,7 +10,7 @@ use swarmer_core::config::{Secret, SiteSettings};
 use swarmer_core::model::{ClusterStatus, MemberStatus, MemberSummary, Role, text};
 use swarmer_plan::network::NetworkSettings;
 use swarmer_plan::{facts, health};
-use swarmer_runtime::http_client::{self, AgentClient, Request};
+use swarmer_runtime::http_client::{self, AgentClient};
 use swarmer_runtime::pki::{CertStore, Csr, NodeKey, Token, tls};
 use swarmer_runtime::task::clock;
 
@@ -89,11 +89,8 @@ pub(crate) async fn add(arguments: &AddArguments, connect: &Connect<'_>) -> Resu
     for ((node, candidate), token) in nodes.zip(&mut plan.tokens) {
         if candidate.membership().is_none() {
             let body = json!({"Role": role, "Description": format!("node {}", node.name)});
-            let answer = connect::ask(
-                &client,
-                Request::put(&format!("{TOKENS}/create"), body.to_string()),
-            )
-            .await?;
+            let answer =
+                connect::put(&client, &format!("{TOKENS}/create"), body.to_string()).await?;
             let created: CreatedToken = connect::parse(&answer)?;
             created.token.expose().clone_into(token);
         }

@@ -25,7 +25,6 @@ use swarmer_core::model::{ClusterStatus, MemberStatus, MemberSummary};
 use swarmer_plan::upgrade::rolling::{
     Driver, Machine, RollingUpgrade, UpgradeRequest, UpgradeState, UpgradeStep,
 };
-use swarmer_runtime::http_client::Request;
 use swarmer_runtime::pki::random;
 use swarmer_runtime::task::clock;
 
@@ -464,8 +463,7 @@ async fn change(
 }
 
 async fn finish(connect: &Connect<'_>) -> Result<(), Failure> {
-    let request = Request::put("/v1/swarmer/upgrade/finish", "");
-    let answer = connect::ask(&connect.operator()?, request).await?;
+    let answer = connect::put(&connect.operator()?, "/v1/swarmer/upgrade/finish", "").await?;
     let finished: UpgradeFinished = connect::parse(&answer)?;
     if connect.json() {
         return output::json(&finished);

@@ -264,7 +264,7 @@ impl<'a> NodeActions<'a> {
                 "",
             ));
         }
-        connect::ask(&node, Request::put(LEAVE, "")).await.map(drop)
+        connect::put(&node, LEAVE, "").await.map(drop)
     }
 }
 
@@ -338,14 +338,14 @@ fn moving(
 
 async fn set(server: &AgentClient, node: &str, availability: &str) -> Result<(), Failure> {
     let path = format!("{}?availability={availability}", path(node));
-    connect::ask(server, Request::put(&path, "")).await?;
+    connect::put(server, &path, "").await?;
     Ok(())
 }
 
 /// Replaces the service's tasks, as its update policy says.
 pub(super) async fn restart(server: &AgentClient, service: &str) -> Result<(), Failure> {
     let path = format!("{SERVICES}{}?restart", escape_path(service));
-    connect::ask(server, Request::put(&path, "")).await?;
+    connect::put(server, &path, "").await?;
     Ok(())
 }
 
@@ -359,6 +359,6 @@ async fn may_add_replica(server: &AgentClient, service: &Moving) -> Result<bool,
 
 async fn scale(server: &AgentClient, service: &str, replicas: u64) -> Result<(), Failure> {
     let path = format!("{SERVICES}{}?replicas={replicas}", escape_path(service));
-    connect::ask(server, Request::put(&path, "")).await?;
+    connect::put(server, &path, "").await?;
     Ok(())
 }

@@ -286,7 +286,7 @@ impl<'h> Host<'h> {
         let digest = escape(self.package.as_str());
         let seconds = within.as_secs();
         let path = format!("{PACKAGE}?digest={digest}&seconds={seconds}");
-        connect::ask(&self.node, Request::put(&path, "")).await?;
+        connect::put(&self.node, &path, "").await?;
         Ok(StepOutcome::To(UpgradeStep::Installs))
     }
 

@@ -10,7 +10,7 @@ use swarmer_core::model::{ClusterStatus, MemberSummary};
 use swarmer_plan::upgrade::rolling::RollingUpgrade;
 use swarmer_plan::upgrade::settings::Settings;
 use swarmer_plan::upgrade::spread::may_spread;
-use swarmer_runtime::http_client::{AgentClient, Request};
+use swarmer_runtime::http_client::AgentClient;
 use swarmer_runtime::task::clock;
 
 use super::node_actions::{self, NodeActions, client_at_port};
@@ -80,7 +80,7 @@ impl NodeActions<'_> {
             });
         };
         let name = leader.name.clone();
-        match connect::ask(&self.client(leader)?, Request::put(LEADER, "")).await {
+        match connect::put(&self.client(leader)?, LEADER, "").await {
             Ok(_) => Ok(Leader::Was(name)),
             Err(Failure::Refused {
                 status: 400, text, ..

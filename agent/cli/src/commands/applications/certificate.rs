@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use swarmer_core::config::decode;
 use swarmer_plan::proxy::{BY_HAND, is_public, is_same_ca};
 use swarmer_runtime::disk::bounded::{self, DEFAULT_LIMIT, MIB};
-use swarmer_runtime::http_client::{AgentClient, Request, escape_path};
+use swarmer_runtime::http_client::{AgentClient, escape_path};
 use swarmer_runtime::task::clock;
 
 use super::certificate_renew;
@@ -61,7 +61,7 @@ pub(crate) async fn run(
     let operator = connect.operator()?;
     match command {
         CertificateCommand::List => {
-            let answer = connect::ask(&operator, Request::get(CERTIFICATES)).await?;
+            let answer = connect::get(&operator, CERTIFICATES).await?;
             let all: Vec<Value> = connect::parse(&answer)?;
             if connect.json() {
                 return output::json(&all);
@@ -126,7 +126,7 @@ async fn remove(operator: &AgentClient, name: &str, yes: Consent) -> Result<(), 
     }
     let query = if is_confirmed { "?force" } else { "" };
     let path = format!("{CERTIFICATES}{}{query}", escape_path(name));
-    let note = connect::ask(operator, Request::delete(&path)).await?.text();
+    let note = connect::delete(operator, &path).await?.text();
     if !note.is_empty() {
         output::note(&format!("{note} To delete it now, add --yes."));
     }
@@ -224,7 +224,7 @@ async fn put(
     let body = json!({ "chain": chain, "key": key }).to_string();
     let send = async |query: String| {
         let path = format!("{CERTIFICATES}?{query}");
-        connect::ask(operator, Request::put(&path, body.clone())).await
+        connect::put(operator, &path, body.clone()).await
     };
     connect::parse(
         &Consent::NOT_GIVEN

@@ -8,7 +8,7 @@ use crate::client::connect;
 use crate::client::poll::{self, Poll};
 use crate::failure::Failure;
 use crate::terminal::output;
-use swarmer_runtime::http_client::{AgentClient, Request, escape_path};
+use swarmer_runtime::http_client::{AgentClient, escape_path};
 
 const RENEW: &str = "/v1/swarmer/certificates-renew/";
 
@@ -82,7 +82,7 @@ async fn start(arguments: &Arguments, operator: &AgentClient) -> Result<Vec<Stri
     let name = escape_path(arguments.name.as_deref().unwrap_or_default());
     let query = if arguments.force { "?force" } else { "" };
     let path = format!("{RENEW}{name}{query}");
-    connect::parse(&connect::ask(operator, Request::put(&path, "")).await?)
+    connect::parse(&connect::put(operator, &path, "").await?)
 }
 
 fn has_failed(certificate: &Value) -> bool {

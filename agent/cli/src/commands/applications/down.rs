@@ -5,7 +5,7 @@ use std::time::Duration;
 use clap::{ArgAction::SetTrue, Args};
 use serde_json::json;
 use swarmer_plan::deploys::project::{DiscardedVolume, RemovedPreview};
-use swarmer_runtime::http_client::{AgentClient, Request, escape_path};
+use swarmer_runtime::http_client::{AgentClient, escape_path};
 
 use crate::client::connect::{self, Connect};
 use crate::client::project::ProjectOptions;
@@ -62,7 +62,7 @@ pub(crate) async fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<
         arguments.volumes && confirm(&client, &name, arguments.yes, connect.json()).await?;
     progress::set("Stopping the services");
     let path = format!("/v1/swarmer/stacks/{}?wait", escape_path(&name));
-    let removed: Vec<String> = match connect::ask(&client, Request::delete(&path)).await {
+    let removed: Vec<String> = match connect::delete(&client, &path).await {
         Err(Failure::Refused { status: 404, .. }) => Vec::new(),
         answer => connect::parse(&answer?)?,
     };
@@ -71,7 +71,7 @@ pub(crate) async fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<
         progress::set("Setting the volumes' data aside");
         let path = format!("/v1/swarmer/projects-volumes/{}", escape_path(&name));
 
-        volumes = connect::parse(&connect::ask(&client, Request::delete(&path)).await?)?;
+        volumes = connect::parse(&connect::delete(&client, &path).await?)?;
     }
     if connect.json() {
         output::json(&json!({ "removed": removed, "volumes": volumes }))?
@@ -111,7 +111,7 @@ async fn remove_preview(
         escape_path(name),
         if purge { "?purge" } else { "" }
     );
-    let answer = connect::ask(client, Request::delete(&path)).await?;
+    let answer = connect::delete(client, &path).await?;
     let answer: RemovedPreview = connect::parse(&answer)?;
     if json {
         return output::json(&answer);

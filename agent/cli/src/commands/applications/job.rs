@@ -9,7 +9,7 @@ use clap::{Args, Subcommand};
 use swarmer_api::responses::{JobOverview, RunOutput};
 use swarmer_api::swarm::ServiceOverview;
 use swarmer_plan::jobs::{Run, RunState};
-use swarmer_runtime::http_client::{AgentClient, Request, escape, escape_path};
+use swarmer_runtime::http_client::{AgentClient, escape, escape_path};
 use swarmer_runtime::pki::random;
 use swarmer_runtime::task::clock;
 
@@ -195,7 +195,7 @@ async fn run_now(
     let id = u64::from_le_bytes(random::bytes());
     let path = format!("{JOBS}{}?request_id={id:x}", escape_path(name));
     let request = async || {
-        let answer = connect::ask(client, Request::put(&path, "")).await;
+        let answer = connect::put(client, &path, "").await;
         connect::parse(&answer.map_err(without_retry)?).map(Poll::Done)
     };
     let unconfirmed = |why| {

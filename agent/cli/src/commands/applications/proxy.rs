@@ -9,7 +9,7 @@ use ipnet::IpNet;
 use serde_json::{Value, json};
 use swarmer_plan::proxy::{SettingChange, is_public};
 use swarmer_plan::spec::address::network;
-use swarmer_runtime::http_client::{AgentClient, Request, escape_path};
+use swarmer_runtime::http_client::{AgentClient, escape_path};
 
 use super::ca_options::{self, CaOptions};
 use super::certificate::{self, CERTIFICATES, PROXY};
@@ -130,7 +130,7 @@ pub(crate) async fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<
             if change.check().is_ok() {
                 confirm_ca(&operator, &before, ca, *yes).await?;
             }
-            connect::ask(&operator, Request::put(PROXY, body.to_string())).await?;
+            connect::put(&operator, PROXY, body.to_string()).await?;
         }
         Some(Act::Ui {
             host: Some(host),
@@ -139,24 +139,22 @@ pub(crate) async fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<
         }) => {
             let allow = (!allow.is_empty()).then(|| Vec::from_iter(allow.iter().flatten()));
             let body = json!({ "host": host, "allow": allow });
-            connect::ask(&operator, Request::put(UI, body.to_string())).await?;
+            connect::put(&operator, UI, body.to_string()).await?;
         }
         Some(Act::Ui {
             release: Some(host),
             ..
         }) => {
             let path = format!("{UI}/former/{}", escape_path(host));
-            connect::ask(&operator, Request::delete(&path)).await?;
+            connect::delete(&operator, &path).await?;
         }
-        Some(Act::Ui { host: None, .. }) => {
-            drop(connect::ask(&operator, Request::delete(UI)).await?)
-        }
+        Some(Act::Ui { host: None, .. }) => drop(connect::delete(&operator, UI).await?),
         Some(Act::Zone(arguments)) => return zone::run(arguments, connect).await,
-        Some(Act::Off) => drop(connect::ask(&operator, Request::delete(PROXY)).await?),
+        Some(Act::Off) => drop(connect::delete(&operator, PROXY).await?),
         // `main` has taken care of it.
         Some(Act::Serve { .. }) => return Ok(()),
     }
-    let answer = connect::ask(&operator, Request::get(PROXY)).await?;
+    let answer = connect::get(&operator, PROXY).await?;
     let found: Value = connect::parse(&answer)?;
     if connect.json() {
         output::json(&found)

@@ -9,7 +9,7 @@ use swarmer_plan::deploys::backups::BackupLink;
 use swarmer_plan::deploys::verdict::DeployResult;
 use swarmer_plan::deploys::{DeployState, DeploySummary};
 use swarmer_plan::spec::stack::Stack;
-use swarmer_runtime::http_client::{Request, escape_path};
+use swarmer_runtime::http_client::escape_path;
 use swarmer_runtime::task::clock;
 
 use crate::client::connect::{self, Connect};
@@ -346,7 +346,7 @@ async fn remove(name: &str, yes: Consent, connect: &Connect<'_>) -> Result<(), F
     ];
     yes.confirm(&format!("Remove {name}"), &costs, connect.json())?;
     let path = format!("/v1/swarmer/stacks/{}", escape_path(name));
-    let answer = connect::ask(&connect.operator()?, Request::delete(&path)).await?;
+    let answer = connect::delete(&connect.operator()?, &path).await?;
     let removed: Vec<String> = connect::parse(&answer)?;
     let text = format!("Removed the stack {name}: {}", removed.join(", "));
     output::json_or_line(connect.json(), &removed, &text)

@@ -241,7 +241,7 @@ async fn carry_out(
             return restore::run(&client, restore, json).await;
         }
     };
-    connect::ask(&client, Request::put(&path, body)).await?;
+    connect::put(&client, &path, body).await?;
     let done = wait_for_job(&client, volume, kind).await?;
     report(command, &done, json)?;
     if json {
@@ -367,7 +367,7 @@ async fn forget(
         }
     }
     yes.confirm(&format!("Forget {volume}"), &costs, json)?;
-    connect::ask(client, Request::delete(&path("", volume))).await?;
+    connect::delete(client, &path("", volume)).await?;
     let text = format!("The cluster no longer manages {volume}.");
     output::json_or_line(json, &json!({ "forgotten": volume }), &text)
 }

@@ -289,7 +289,7 @@ fn untested_notes(tests: &AlertTests) -> Vec<String> {
 /// The server has just brought its state up to date for [`read`], unless the cluster has no leader.
 async fn test_target(client: &AgentClient, name: &str) -> Result<AlertTests, Failure> {
     let path = format!("{}?stale&all", target_path("test", name)?);
-    connect::parse(&connect::ask(client, Request::put(&path, "")).await?)
+    connect::parse(&connect::put(client, &path, "").await?)
 }
 
 async fn check_connections(client: AgentClient) -> Result<(), Failure> {

@@ -7,7 +7,7 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 use swarmer_core::model::{duration, size};
 use swarmer_plan::offsite::Details;
-use swarmer_runtime::http_client::{AgentClient, Request};
+use swarmer_runtime::http_client::AgentClient;
 use swarmer_runtime::task::clock;
 
 use crate::client::connect::{self, Connect};
@@ -121,7 +121,7 @@ async fn request(
     doing: &str,
     failed: &str,
 ) -> Result<(Details, Vec<String>), Failure> {
-    let accepted = connect::ask(client, Request::put(&format!("{BACKUP}{act}"), body)).await?;
+    let accepted = connect::put(client, &format!("{BACKUP}{act}"), body).await?;
     let Accepted { id } = connect::parse(&accepted)?;
     let poll = async || {
         let details: Details = connect::read(client, BACKUP).await?;
@@ -255,6 +255,6 @@ async fn turn_off(client: &AgentClient, yes: Consent, json: bool) -> Result<(), 
         ];
         yes.confirm("Turn off the off-site backup", &effects, json)?;
     }
-    connect::ask(client, Request::delete(BACKUP)).await?;
+    connect::delete(client, BACKUP).await?;
     output::json_or_line(json, &json!({ "to": "" }), "The off-site backup is off.")
 }

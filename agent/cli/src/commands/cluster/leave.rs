@@ -9,7 +9,6 @@ use crate::failure::Failure;
 use crate::terminal::consent::{Consent, Force};
 use crate::terminal::output;
 use swarmer_core::model::Impact;
-use swarmer_runtime::http_client::Request;
 
 const PATH: &str = "/v1/swarmer/leave";
 const LOSSES: [&str; 5] = ["cluster", "quorum", "swarm", "images", "containers"];
@@ -71,7 +70,7 @@ pub(crate) async fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<
         (Some(_), None) => "?no_wait",
         _ => &accepted,
     };
-    connect::ask(&client, Request::put(&format!("{PATH}{query}"), "")).await?;
+    connect::put(&client, &format!("{PATH}{query}"), "").await?;
     if connect.json() {
         output::json(&json!({"leaving": name}))
     } else {

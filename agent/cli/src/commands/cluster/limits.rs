@@ -9,7 +9,6 @@ use crate::failure::Failure;
 use crate::terminal::output;
 use crate::terminal::table::Table;
 use swarmer_core::model::{ClusterStatus, Resource};
-use swarmer_runtime::http_client::Request;
 
 const MIB: u64 = 1 << 20;
 
@@ -88,7 +87,7 @@ async fn set(
         .filter_map(|(key, value)| Some(format!("{key}={}", value?)));
     let query = query.collect::<Vec<_>>().join("&");
     let path = format!("/v1/swarmer/limits/{resource}?{query}");
-    connect::ask(&connect.operator()?, Request::put(&path, "")).await?;
+    connect::put(&connect.operator()?, &path, "").await?;
     if connect.json() {
         output::json(&json!({"set": resource}))
     } else {

@@ -13,7 +13,7 @@ use crate::terminal::status_text;
 use crate::terminal::table::Table;
 use swarmer_core::model::Impact;
 use swarmer_core::model::duration::age;
-use swarmer_runtime::http_client::{Request, escape_path};
+use swarmer_runtime::http_client::escape_path;
 
 #[derive(Args)]
 #[command(args_conflicts_with_subcommands = true)]
@@ -100,7 +100,7 @@ async fn remove(
     let name = &impact.node;
     let act = format!("Remove {name} from the cluster");
     let accepted = yes.confirm_loss(&act, &impact, force, connect.json())?;
-    connect::ask(&client, Request::put(&format!("{path}{accepted}"), "")).await?;
+    connect::put(&client, &format!("{path}{accepted}"), "").await?;
     let text = format!("{name} is no longer a member");
     output::json_or_line(connect.json(), &json!({"removed": name}), &text)
 }
@@ -113,7 +113,7 @@ async fn expect(voters: u32, yes: Consent, connect: &Connect<'_>) -> Result<(), 
         let act = format!("Set the number of voting servers to {voters}");
         yes.confirm(&act, &impact.costs, connect.json())?;
     }
-    connect::ask(&client, Request::put(&path, "")).await?;
+    connect::put(&client, &path, "").await?;
     if connect.json() {
         output::json(&json!({"expect": voters}))
     } else {

@@ -7,7 +7,7 @@ use serde_json::json;
 use swarmer_api::responses::Recovered;
 use swarmer_core::model::ClusterStatus;
 use swarmer_plan::recovery::Plan;
-use swarmer_runtime::http_client::{AgentClient, Request};
+use swarmer_runtime::http_client::AgentClient;
 use swarmer_runtime::task::clock;
 
 use super::recovery_losses;
@@ -65,8 +65,7 @@ pub(crate) async fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<
     };
     arguments.yes.confirm(&question, &describe(&plan), json)?;
     let lost: Vec<_> = plan.lost.iter().map(|server| server.node).collect();
-    let request = Request::put(PATH, json!(lost).to_string());
-    if let Err(failure) = connect::ask(&client, request).await {
+    if let Err(failure) = connect::put(&client, PATH, json!(lost).to_string()).await {
         // Another operator may have recovered the cluster since the plan was made.
         return match recent_recovery(&client).await {
             Some(other) if other.number > plan.newest.number => {

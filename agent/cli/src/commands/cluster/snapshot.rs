@@ -11,7 +11,6 @@ use serde_json::json;
 use swarmer_api::archive::{self, Meta};
 use swarmer_core::model::Saved;
 use swarmer_runtime::disk::bounded::{self, MIB};
-use swarmer_runtime::http_client::Request;
 
 use crate::client::connect::{self, Connect};
 use crate::client::kv::count_keys;
@@ -77,7 +76,7 @@ async fn save_swarm(file: &Path, connect: &Connect<'_>) -> Result<(), Failure> {
     must_be_new(file)?;
     let client = connect.operator()?.with_timeout(TIMEOUT);
     let client = progress::transfer("Downloading the snapshot", None, client);
-    let answer = connect::ask(&client, Request::get("/v1/swarmer/swarm-copy")).await?;
+    let answer = connect::get(&client, "/v1/swarmer/swarm-copy").await?;
     write(file, &answer.body)?;
     if connect.json() {
         output::json(&json!({"saved": file, "bytes": answer.body.len()}))
@@ -105,7 +104,7 @@ async fn save(file: &Path, stale: bool, connect: &Connect<'_>) -> Result<(), Fai
     let client = connect.operator()?.with_timeout(TIMEOUT);
     let client = progress::transfer("Downloading the snapshot", None, client);
     let path = format!("{PATH}{}", if stale { "?stale" } else { "" });
-    let answer = connect::ask(&client, Request::get(&path)).await?;
+    let answer = connect::get(&client, &path).await?;
     if stale {
         connect::note_stale(&answer);
     }
@@ -144,7 +143,7 @@ async fn restore(file: &Path, yes: Consent, connect: &Connect<'_>) -> Result<(),
         yes.confirm_if_interactive(&format!("Restore {}", file.display()), &costs)?;
     }
     let client = progress::transfer("Restoring the snapshot", Some(bytes.len()), client);
-    connect::ask(&client, Request::put(PATH, bytes)).await?;
+    connect::put(&client, PATH, bytes).await?;
     report("restored", file, &meta, &saved, connect)
 }
 

@@ -8,7 +8,7 @@ use swarmer_core::model::{MemberStatus, MemberSummary};
 use swarmer_plan::facts;
 use swarmer_plan::network::NetworkSettings;
 use swarmer_plan::spec::swarm::EngineRole;
-use swarmer_runtime::http_client::{Request, escape_path};
+use swarmer_runtime::http_client::escape_path;
 
 use crate::client::cluster_status;
 use crate::client::connect::{self, Connect};
@@ -54,11 +54,12 @@ pub(crate) async fn run(command: &SwarmCommand, connect: &Connect<'_>) -> Result
 async fn encryption(setting: Option<&str>, connect: &Connect<'_>) -> Result<(), Failure> {
     let enabled = if let Some(setting) = setting {
         let path = format!("/v1/swarmer/network/encryption/{setting}");
-        connect::ask(&connect.operator()?, Request::put(&path, "")).await?;
+        connect::put(&connect.operator()?, &path, "").await?;
         setting == "on"
     } else {
-        let answer = connect::ask(&connect.client()?, Request::get("/v1/swarmer/network")).await?;
-        connect::parse::<NetworkSettings>(&answer)?.encryption
+        connect::read::<NetworkSettings>(&connect.client()?, "/v1/swarmer/network")
+            .await?
+            .encryption
     };
     if connect.json() {
         return output::json(&json!({ "encryption": enabled }));
@@ -92,7 +93,7 @@ async fn adopt(node: &str, yes: Consent, connect: &Connect<'_>) -> Result<(), Fa
         connect.json(),
     )?;
     let path = format!("/v1/swarmer/swarm/adopt/{}", escape_path(node));
-    connect::ask(&connect.operator()?, Request::put(&path, "")).await?;
+    connect::put(&connect.operator()?, &path, "").await?;
     wait(node, connect).await?;
     if connect.json() {
         output::json(&json!({"adopted": true, "node": node}))

@@ -11,7 +11,6 @@ use swarmer_api::responses::{CreatedToken, TokenRole, TokenSummary};
 use swarmer_core::model::grant::RestrictedRole;
 use swarmer_core::model::{Role, duration};
 use swarmer_plan::health::deployer_can_write;
-use swarmer_runtime::http_client::Request;
 use swarmer_runtime::pki::Token;
 use swarmer_runtime::task::clock;
 
@@ -167,7 +166,7 @@ fn lifetime(text: &str) -> Result<Duration, String> {
 }
 
 async fn list(connect: &Connect<'_>) -> Result<(), Failure> {
-    let answer = connect::ask(&connect.operator()?, Request::get(ALL_TOKENS)).await?;
+    let answer = connect::get(&connect.operator()?, ALL_TOKENS).await?;
     if connect.json() {
         return output::json(&connect::parse::<Value>(&answer)?);
     }
@@ -237,8 +236,7 @@ fn show(token: &Token, connect: &Connect<'_>) -> Result<(), Failure> {
 }
 
 async fn make(path: &str, body: &Value, connect: &Connect<'_>) -> Result<(), Failure> {
-    let request = Request::put(path, body.to_string());
-    let answer = connect::ask(&connect.operator()?, request).await?;
+    let answer = connect::put(&connect.operator()?, path, body.to_string()).await?;
     if connect.json() {
         return output::json(&connect::parse::<Value>(&answer)?);
     }

@@ -10,7 +10,7 @@ use crate::client::connect::{self, Connect};
 use crate::failure::Failure;
 use crate::terminal::output;
 use crate::terminal::table::Table;
-use swarmer_runtime::http_client::{Request, escape_path};
+use swarmer_runtime::http_client::escape_path;
 
 /// List names for scripts, as `consul catalog` does.
 #[derive(Subcommand)]
@@ -59,7 +59,7 @@ struct NodeService {
 
 pub(crate) async fn run(command: &CatalogCommand, connect: &Connect<'_>) -> Result<(), Failure> {
     let path = path(command);
-    let answer = connect::ask(&connect.client()?, Request::get(&path)).await?;
+    let answer = connect::get(&connect.client()?, &path).await?;
     if connect.json() {
         return output::json(&connect::parse::<Value>(&answer)?);
     }

@@ -10,7 +10,6 @@ use serde_json::json;
 use swarmer_core::model::Name;
 use swarmer_dns::{Dns, DnsConfig, DnsError, Nodes, resolv_conf};
 use swarmer_plan::network::NetworkSettings;
-use swarmer_runtime::http_client::Request;
 use swarmer_runtime::task::{self, Shutdown};
 
 use super::{dns_explain, dns_snippet};
@@ -147,7 +146,7 @@ fn announce(
 async fn warn_of_firewall(connect: &Connect<'_>) {
     let read = async {
         let client = connect.client()?;
-        let answer = connect::ask(&client, Request::get("/v1/swarmer/network")).await?;
+        let answer = connect::get(&client, "/v1/swarmer/network").await?;
         connect::parse::<NetworkSettings>(&answer)
     };
     if read.await.is_ok_and(|settings| settings.firewall) {

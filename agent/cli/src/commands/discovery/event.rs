@@ -6,7 +6,7 @@ use serde_json::Value;
 use crate::client::connect::{self, Connect};
 use crate::failure::Failure;
 use crate::terminal::output;
-use swarmer_runtime::http_client::{Request, escape, escape_path};
+use swarmer_runtime::http_client::{escape, escape_path};
 
 #[derive(Args)]
 pub struct Arguments {
@@ -29,7 +29,7 @@ pub struct Arguments {
 pub(crate) async fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<(), Failure> {
     let payload = arguments.payload.clone().unwrap_or_default();
     let path = path(arguments);
-    let answer = connect::ask(&connect.client()?, Request::put(&path, payload)).await?;
+    let answer = connect::put(&connect.client()?, &path, payload).await?;
     let event: Value = connect::parse(&answer)?;
     if connect.json() {
         output::json(&event)

@@ -203,7 +203,7 @@ impl Delete {
         let cas = self.cas.map(|index| format!("cas={index}"));
         let recurse = if self.recurse { "recurse" } else { "" };
         let path = format!("{}?{recurse}{}", path(&key), cas.unwrap_or_default());
-        let answer = connect::ask(client, Request::delete(&path)).await?;
+        let answer = connect::delete(client, &path).await?;
         check_applied(&answer, &key, self.cas)?;
         let what = if self.recurse {
             "keys with prefix"

@@ -63,7 +63,7 @@ pub(crate) async fn run(command: &ServicesCommand, connect: &Connect<'_>) -> Res
 async fn deregister(client: &AgentClient, ids: &[String]) -> Result<(), Failure> {
     for id in ids {
         let path = format!("/v1/agent/service/deregister/{}", escape_path(id));
-        connect::ask(client, Request::put(&path, "")).await?;
+        connect::put(client, &path, "").await?;
     }
     Ok(())
 }

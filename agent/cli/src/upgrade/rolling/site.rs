@@ -9,7 +9,6 @@ use swarmer_plan::floating_ip::member_refusal;
 use swarmer_plan::health::floating_ip::holders;
 use swarmer_plan::upgrade::rolling::in_place::{HostUpdate, Progress, can_drain};
 use swarmer_plan::upgrade::rolling::{Machine, UpgradeStep};
-use swarmer_runtime::http_client::Request;
 use swarmer_runtime::site::parse_without_files;
 
 use super::{Orchestrator, StepOutcome, quorum_obstacle};
@@ -40,13 +39,12 @@ impl Orchestrator<'_> {
             "{ROUTE}/check{}",
             if is_new { "?new_floating_ip" } else { "" }
         );
-        let check: SiteCheck =
-            match connect::ask(&node, Request::put(&path, document.to_owned())).await {
-                Err(Failure::Refused {
-                    status: 400, text, ..
-                }) => return Ok(Some(StepOutcome::Stops(text))),
-                answer => connect::parse(&answer?)?,
-            };
+        let check: SiteCheck = match connect::put(&node, &path, document.to_owned()).await {
+            Err(Failure::Refused {
+                status: 400, text, ..
+            }) => return Ok(Some(StepOutcome::Stops(text))),
+            answer => connect::parse(&answer?)?,
+        };
         if !check.problems.is_empty() {
             let problems = check.problems.join("; ");
             let why = format!("the node keeps its site settings, because {problems}");
@@ -117,7 +115,7 @@ impl Orchestrator<'_> {
             _ => {}
         }
         let path = format!("{ROUTE}/change");
-        connect::ask(&node, Request::put(&path, document.to_owned())).await?;
+        connect::put(&node, &path, document.to_owned()).await?;
         self.change(machine, |machine| {
             machine.update.progress = Progress::Started
         });

@@ -2,7 +2,6 @@
 
 use swarmer_core::model::{ClusterStatus, NodeId};
 use swarmer_plan::volumes::{Summary, VolumeJobKind, pinned};
-use swarmer_runtime::http_client::Request;
 use swarmer_runtime::task::clock;
 
 use super::{Orchestrator, StepOutcome};
@@ -49,7 +48,7 @@ impl Orchestrator<'_> {
                     .filter_map(|machine| machine.successor);
                 let new: Vec<String> = new.map(|id| id.to_string()).collect();
                 let path = format!("{}?prefer={}", path("-move", name), new.join(","));
-                connect::ask(&server, Request::put(&path, "")).await?;
+                connect::put(&server, &path, "").await?;
                 hand.moving = Some(name.clone());
             }
         }

@@ -2,7 +2,7 @@
 
 use serde_json::json;
 use swarmer_plan::deploys::variable_history::RevisionSummary;
-use swarmer_runtime::http_client::{Request, escape};
+use swarmer_runtime::http_client::escape;
 use swarmer_runtime::task::clock;
 
 use super::deploy::{self, Change, DeployOptions};
@@ -128,7 +128,7 @@ pub(super) async fn forget(
         projects::history_path(stack),
         escape(variable)
     );
-    let answer = connect::ask(&connect.operator()?, Request::delete(&path)).await?;
+    let answer = connect::delete(&connect.operator()?, &path).await?;
     let count: u64 = connect::parse(&answer)?;
     if connect.json() {
         return output::json(&json!({ "deleted": count }));

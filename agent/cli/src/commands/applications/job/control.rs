@@ -14,7 +14,7 @@ use crate::terminal::output;
 /// Stops the job's run, if it has one, and waits until the run's service is removed.
 pub(crate) async fn stop_run(client: &AgentClient, name: &str) -> Result<Option<Run>, Failure> {
     let path = format!("/v1/swarmer/jobs-stop/{}", escape_path(name));
-    let answer = connect::ask(client, Request::put(&path, "")).await?;
+    let answer = connect::put(client, &path, "").await?;
     let Some(run) = connect::parse::<Option<Run>>(&answer)? else {
         return Ok(None);
     };

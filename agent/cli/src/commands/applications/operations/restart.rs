@@ -308,7 +308,7 @@ async fn send(
 ) -> Result<(), Failure> {
     let name = escape_path(change.name);
     let path = format!("{SERVICES}{name}?{}&{}", change.query, confirmation.query());
-    connect::ask(&services.engines.agent, Request::put(&path, "")).await?;
+    connect::put(&services.engines.agent, &path, "").await?;
     Ok(())
 }
 

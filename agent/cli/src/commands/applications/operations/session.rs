@@ -23,11 +23,7 @@ impl Session {
         // Without checks, the session outlives the server that has created it.
         let wanted =
             json!({ "Name": format!("swarmer run {service}"), "TTL": TTL, "NodeChecks": [] });
-        let created = connect::ask(
-            agent,
-            Request::put("/v1/session/create", wanted.to_string()),
-        )
-        .await?;
+        let created = connect::put(agent, "/v1/session/create", wanted.to_string()).await?;
         Ok(Self {
             agent: agent.clone().with_timeout(RENEW_INTERVAL),
             id: string(&connect::parse::<Value>(&created)?["ID"]).to_owned(),
@@ -40,7 +36,7 @@ impl Session {
         let path = format!("/v1/session/renew/{}", self.id);
         loop {
             tokio::time::sleep(RENEW_INTERVAL).await;
-            match connect::ask(&agent, Request::put(&path, "")).await {
+            match connect::put(&agent, &path, "").await {
                 Ok(_) => {}
                 Err(Failure::Refused { status: 404, .. }) => {
                     return Failure::new(

@@ -4,7 +4,6 @@ use clap::{Args, Subcommand};
 use serde_json::json;
 use swarmer_plan::health::zone::{ZoneHealth, record_findings};
 use swarmer_plan::proxy::zone::{PublicZone, ZoneChange};
-use swarmer_runtime::http_client::Request;
 
 use super::Table;
 use crate::client::cluster_status;
@@ -44,7 +43,7 @@ pub(super) async fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<
     match (&arguments.act, &zone) {
         (Some(Act::Set { zone: name, ns }), _) => {
             let body = json!({ "name": name, "name_servers": ns }).to_string();
-            let answer = connect::ask(&client, Request::put(PATH, body)).await?;
+            let answer = connect::put(&client, PATH, body).await?;
             let change: ZoneChange = connect::parse(&answer)?;
             if !change.hidden.is_empty() {
                 output::note(&format!(
@@ -58,7 +57,7 @@ pub(super) async fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<
         (Some(Act::Rm { yes }), Some(old)) => {
             let costs = [format!("All names in {} stop resolving, unless you have replaced its NS records with A records.", old.name), "Without Swarmer's firewall, first close port 53, or strangers can read the cluster's internal names.".to_owned()];
             yes.confirm("Remove the zone", &costs, connect.json())?;
-            connect::ask(&client, Request::delete(PATH)).await?;
+            connect::delete(&client, PATH).await?;
             zone = None;
         }
         _ => {}

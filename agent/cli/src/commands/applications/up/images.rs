@@ -10,7 +10,7 @@ use swarmer_plan::deploys::project::{ImageAnswer, ImageRequest, is_in_cluster_re
 use swarmer_plan::spec::choices::ImageFacts;
 use swarmer_plan::spec::labels::IMAGE_LABEL;
 use swarmer_plan::spec::views::SpecView;
-use swarmer_runtime::http_client::{AgentClient, Request};
+use swarmer_runtime::http_client::AgentClient;
 
 use super::build::{self, BuildOptions, BuiltImage};
 use super::session::Session;
@@ -125,8 +125,9 @@ async fn inspect(
         logins: BTreeMap::new(),
     };
     loop {
-        let put = Request::put("/v1/swarmer/projects-image", json!(request).to_string());
-        let answer: ImageAnswer = connect::parse(&connect::ask(client, put).await?)?;
+        let body = json!(request).to_string();
+        let answer = connect::put(client, "/v1/swarmer/projects-image", body).await?;
+        let answer: ImageAnswer = connect::parse(&answer)?;
         if let ImageAnswer::Unknown {
             wants_login: Some(host),
             ..

@@ -14,7 +14,7 @@ use swarmer_plan::spec::stack::Stack;
 use swarmer_plan::spec::views::VolumeView;
 use swarmer_plan::stacks::stack_changes::StackProblem;
 use swarmer_plan::volumes::ImportPosition;
-use swarmer_runtime::http_client::{AgentClient, Request, Target, escape, escape_path};
+use swarmer_runtime::http_client::{AgentClient, Target, escape, escape_path};
 use tokio::sync::mpsc;
 
 use super::session::Session;
@@ -171,9 +171,7 @@ impl Source {
         let route = volumes::path("-import", &self.volume);
         let send = async |query: String, body: Vec<u8>| {
             let path = format!("{route}{query}");
-            connect::parse::<ImportPosition>(
-                &connect::ask(client, Request::put(&path, body)).await?,
-            )
+            connect::parse::<ImportPosition>(&connect::put(client, &path, body).await?)
         };
         let at = |position: &ImportPosition| {
             format!("?node={}&token={}", escape(&position.node), position.token)

@@ -2,7 +2,7 @@
 
 use swarmer_core::model::ClusterStatus;
 use swarmer_plan::volumes::{CopiedDirectory, Summary, VolumeJobKind, pinned};
-use swarmer_runtime::http_client::{AgentClient, Request};
+use swarmer_runtime::http_client::AgentClient;
 
 use super::move_query;
 use crate::client::poll::{self, Poll};
@@ -80,7 +80,7 @@ pub(super) async fn run(
         // A move accepts all volumes of the same services.
         if volume.blocked.is_some() {
             let route = path("-move", name) + &move_query(Some(&volume.owner), false);
-            connect::ask(client, Request::put(&route, String::new())).await?;
+            connect::put(client, &route, "").await?;
             volume = wait_for_job(client, name, VolumeJobKind::Move).await?;
         }
         if !json {

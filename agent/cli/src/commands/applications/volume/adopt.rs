@@ -5,7 +5,7 @@ use std::time::Duration;
 use clap::Args;
 use serde_json::json;
 use swarmer_api::responses::VolumeDetails;
-use swarmer_runtime::http_client::{AgentClient, Request};
+use swarmer_runtime::http_client::AgentClient;
 use swarmer_runtime::task::clock;
 
 use crate::client::connect;
@@ -62,11 +62,7 @@ pub(super) async fn run(
         json,
     )?;
     let client = client.with_timeout(TIMEOUT);
-    let answer = connect::ask(
-        &client,
-        Request::put(&path("-adopt", volume), body.to_string()),
-    )
-    .await?;
+    let answer = connect::put(&client, &path("-adopt", volume), body.to_string()).await?;
     let adopted: VolumeDetails = connect::parse(&answer)?;
     match adopted.backups.last() {
         Some(newest) if !json => output::line(&format!(

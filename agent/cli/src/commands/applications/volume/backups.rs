@@ -7,7 +7,7 @@ use serde_json::json;
 use swarmer_api::responses::VolumeDetails;
 use swarmer_core::model::size;
 use swarmer_plan::volumes::{Backup, Summary, backup_group};
-use swarmer_runtime::http_client::{AgentClient, Request};
+use swarmer_runtime::http_client::AgentClient;
 use swarmer_runtime::task::clock;
 
 use crate::client::connect;
@@ -110,11 +110,7 @@ pub(super) async fn release(
             &effects,
             json,
         )?;
-        connect::ask(
-            client,
-            Request::put(&path("-release", volume), String::new()),
-        )
-        .await?;
+        connect::put(client, &path("-release", volume), "").await?;
     }
     let text = format!("{volume} has no held or incomplete backups.");
     let result = json!({ "released": held, "deleted": health.incomplete });

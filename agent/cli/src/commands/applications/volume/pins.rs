@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use serde_json::Value;
 use swarmer_plan::volumes::{PinProgress, Summary};
-use swarmer_runtime::http_client::{AgentClient, Request};
+use swarmer_runtime::http_client::AgentClient;
 
 use crate::client::connect;
 use crate::client::poll::{self, Poll};
@@ -17,9 +17,7 @@ const TIMEOUT: Duration = Duration::from_mins(5);
 const SEE_STATE: &str = "Run `swarmer volume ls` to see the state of the pinned volumes.";
 
 pub(super) async fn pin(client: &AgentClient, volume: &str, json: bool) -> Result<(), Failure> {
-    let ask = async |volume: &str| {
-        connect::ask(client, Request::put(&path("-pin", volume), String::new())).await
-    };
+    let ask = async |volume: &str| connect::put(client, &path("-pin", volume), "").await;
     let mut asked = ask(volume).await;
     let full = super::in_project(volume);
     let mut volume = volume;
@@ -45,7 +43,7 @@ pub(super) async fn pin(client: &AgentClient, volume: &str, json: bool) -> Resul
 pub(crate) async fn pin_in_use(client: &AgentClient, volumes: &[String]) -> Result<(), Failure> {
     for volume in volumes {
         let path = format!("{}?if_in_use", path("-pin", volume));
-        let answer = connect::ask(client, Request::put(&path, String::new())).await?;
+        let answer = connect::put(client, &path, "").await?;
         if connect::parse::<Value>(&answer)?["new"] == true {
             pinned(client, volume).await?;
         }
@@ -58,7 +56,7 @@ async fn pinned(client: &AgentClient, volume: &str) -> Result<PinProgress, Failu
     match settled(client, volume).await? {
         PinProgress::Blocked { reason, is_final } => {
             if is_final {
-                connect::ask(client, Request::delete(&path("-pin", volume))).await?;
+                connect::delete(client, &path("-pin", volume)).await?;
                 settled(client, volume).await?;
             }
             Err(Failure::new(
@@ -84,7 +82,7 @@ pub(super) async fn unpin(
         format!("{service} loses the volume's constraint, so its next task may start on another node with an empty volume.")
     }));
     yes.confirm(&format!("Unpin {volume}"), &costs, json)?;
-    connect::ask(client, Request::delete(&path("-pin", volume))).await?;
+    connect::delete(client, &path("-pin", volume)).await?;
     let done = settled(client, volume).await?;
     if json {
         output::json(&done)

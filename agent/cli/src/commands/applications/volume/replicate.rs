@@ -265,7 +265,7 @@ pub(super) async fn promote(
         json,
     )?;
     let route = format!("{}?to={}", path("-promote", volume), escape(node));
-    connect::ask(client, Request::put(&route, String::new())).await?;
+    connect::put(client, &route, "").await?;
     let poll = async || {
         let found: Summary = connect::read(client, &path("", volume)).await?;
         let is_mounted = found

@@ -13,7 +13,7 @@ use swarmer_plan::volumes::{
     RestoreChoice, RestoreProgress, SeparateRestore, Summary, UndoPoint, UndoState, VolumeJobKind,
     loss_risks,
 };
-use swarmer_runtime::http_client::{AgentClient, Request, escape};
+use swarmer_runtime::http_client::{AgentClient, escape};
 use swarmer_runtime::task::clock;
 
 use super::backups::{self, companions, names};
@@ -94,11 +94,7 @@ pub(super) async fn run(
     let risks = loss_risks(arguments.backup.is_none().then_some((held, time)));
     arguments.confirm(&format!("Restore {volume}"), costs, &risks, json)?;
     let earlier = undo_state(client, volume).await.unwrap_or_default().next;
-    connect::ask(
-        client,
-        Request::put(&(path("-restore", volume) + &query), String::new()),
-    )
-    .await?;
+    connect::put(client, &(path("-restore", volume) + &query), "").await?;
     let done = wait_for_job(client, volume, VolumeJobKind::Restore).await?;
     if json {
         return output::json(&done);
@@ -209,7 +205,7 @@ async fn separate(
     new: &str,
     json: bool,
 ) -> Result<(), Failure> {
-    connect::ask(client, Request::put(route, String::new())).await?;
+    connect::put(client, route, "").await?;
     let poll = async || {
         let found: SeparateRestore = connect::read(client, route).await?;
         match found.progress {
@@ -315,7 +311,7 @@ async fn undo(
         json,
     )?;
     let route = format!("{}?time={}", path("-undo", volume), point.time);
-    connect::ask(client, Request::put(&route, String::new())).await?;
+    connect::put(client, &route, "").await?;
     let done = wait_for_job(client, volume, VolumeJobKind::Restore).await?;
     if json {
         return output::json(&done);

@@ -171,7 +171,7 @@ impl Several<'_> {
         route: &str,
         times: &BTreeMap<String, u64>,
     ) -> Result<Results, Failure> {
-        connect::ask(self.client, Request::put(route, json!(times).to_string())).await?;
+        connect::put(self.client, route, json!(times).to_string()).await?;
         let results = self.wait(times.keys(), VolumeJobKind::Restore).await;
         if self.json {
             output::json(&results.done)?;

@@ -3,7 +3,7 @@
 use clap::{ArgAction::SetTrue, Args, ValueEnum};
 use serde_json::json;
 use swarmer_plan::volumes::{Retention, RetentionSettings};
-use swarmer_runtime::http_client::{AgentClient, Request};
+use swarmer_runtime::http_client::AgentClient;
 
 use super::Table;
 use crate::client::connect;
@@ -69,9 +69,8 @@ pub(super) async fn run(
             .confirm("Shorten the retention", &[cost], json)?;
     }
     if new != old {
-        settings = connect::parse(
-            &connect::ask(client, Request::put(PATH, json!({ key: new }).to_string())).await?,
-        )?;
+        settings =
+            connect::parse(&connect::put(client, PATH, json!({ key: new }).to_string()).await?)?;
     }
     if json {
         return output::json(&settings);

@@ -10,7 +10,7 @@ use crate::terminal::table::clean;
 use serde_json::{Value, json};
 use swarmer_api::responses::{CreatedToken, Identity, TokenRole, TokenSummary};
 use swarmer_core::model::Role;
-use swarmer_runtime::http_client::{Request, escape_path};
+use swarmer_runtime::http_client::escape_path;
 use swarmer_runtime::task::clock;
 
 const OPERATOR: TokenRole = TokenRole::Join(Role::Operator);
@@ -23,7 +23,7 @@ pub(super) struct Revocation<'r> {
 
 pub(super) async fn revoke(id: &str, connect: &Connect<'_>) -> Result<Value, Failure> {
     let path = format!("{TOKENS}/revoke/{}", escape_path(id));
-    connect::parse(&connect::ask(&connect.operator()?, Request::put(&path, "")).await?)
+    connect::parse(&connect::put(&connect.operator()?, &path, "").await?)
 }
 
 impl<'r> Revocation<'r> {
@@ -132,9 +132,8 @@ async fn replace_own_login(ending: &str, connect: &Connect<'_>) -> Result<(), Fa
         .ok_or_else(|| Failure::new("this command has no stored login", ""))?;
     let body = json!({ "Role": Role::Operator, "Description": "replaces the founding login" });
     let path = format!("{TOKENS}/create");
-    let created: CreatedToken = connect::parse(
-        &connect::ask(&connect.operator()?, Request::put(&path, body.to_string())).await?,
-    )?;
+    let created: CreatedToken =
+        connect::parse(&connect::put(&connect.operator()?, &path, body.to_string()).await?)?;
     login::change_token(&files, &created.token.expose().parse()?).await?;
     if own_token(connect).await?.as_ref() != Some(&created.summary.id) {
         return Err(Failure::new(

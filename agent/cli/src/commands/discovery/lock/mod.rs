@@ -193,7 +193,7 @@ impl Session {
 
     async fn destroy(&self) -> Result<(), Failure> {
         let path = format!("/v1/session/destroy/{}", self.id);
-        connect::ask(&self.client, Request::put(&path, "")).await?;
+        connect::put(&self.client, &path, "").await?;
         Ok(())
     }
 

@@ -93,7 +93,7 @@ impl Lock {
             kv::path(&self.key),
             self.session.id
         );
-        let answer = connect::ask(&self.session.client, Request::put(&path, "")).await?;
+        let answer = connect::put(&self.session.client, &path, "").await?;
         Ok(answer.text() == "true")
     }
 
@@ -106,7 +106,7 @@ impl Lock {
             && held.session.is_empty()
         {
             let path = format!("{}?cas={}", kv::path(&self.key), held.modify_index);
-            connect::ask(&self.session.client, Request::delete(&path)).await?;
+            connect::delete(&self.session.client, &path).await?;
         }
         Ok(())
     }

@@ -81,7 +81,7 @@ impl Semaphore {
             kv::path(&self.own_key()),
             self.session.id
         );
-        connect::ask(&self.session.client, Request::put(&own, "")).await?;
+        connect::put(&self.session.client, &own, "").await?;
         let mut index = 0;
         loop {
             let seen = self.read(index).await?;
@@ -121,7 +121,7 @@ impl Semaphore {
             }
             let done = if turns.holders.is_empty() {
                 let path = format!("{}?cas={modified}", kv::path(&self.key));
-                let answer = connect::ask(client, Request::delete(&path)).await?;
+                let answer = connect::delete(client, &path).await?;
                 answer.text() == "true"
             } else {
                 self.write(&turns, modified).await?
@@ -130,14 +130,14 @@ impl Semaphore {
                 break;
             }
         }
-        connect::ask(client, Request::delete(&kv::path(&self.own_key()))).await?;
+        connect::delete(client, &kv::path(&self.own_key())).await?;
         self.session.destroy().await
     }
 
     async fn write(&self, turns: &Turns, modified: u64) -> Result<bool, Failure> {
         let path = format!("{}?cas={modified}&flags={SEMAPHORE}", kv::path(&self.key));
         let value = serde_json::to_string(turns).unwrap_or_default();
-        let answer = connect::ask(&self.session.client, Request::put(&path, value)).await?;
+        let answer = connect::put(&self.session.client, &path, value).await?;
         Ok(answer.text() == "true")
     }
 

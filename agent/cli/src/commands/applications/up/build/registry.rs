@@ -117,7 +117,7 @@ impl Registry {
             ..ImageRequest::default()
         };
         let body = json!(request).to_string();
-        let answer = connect::ask(&self.agent, Request::put(FACTS, body)).await?;
+        let answer = connect::put(&self.agent, FACTS, body).await?;
         Ok(match connect::parse(&answer)? {
             ImageAnswer::Found(facts) => Some((reference, facts)),
             ImageAnswer::Unknown { .. } => None,
