@@ -8,6 +8,7 @@ use swarmer_core::config::decode;
 use swarmer_core::config::diagnostics::Diagnostics;
 use swarmer_core::config::error::Problem;
 use swarmer_core::config::field::Field;
+use swarmer_plan::spec::Spec;
 use swarmer_plan::spec::json::{container_spec, items};
 use swarmer_plan::spec::labels::IMAGE_LABEL;
 use swarmer_plan::spec::stack::KeyPath;
@@ -26,7 +27,7 @@ pub(super) fn service(
     sections: &Sections<'_>,
     external: &mut BTreeSet<KeyPath>,
     errors: &RefCell<Diagnostics>,
-) -> Value {
+) -> Spec {
     let place = field.clone();
     let mut keys = Keys::new(field, errors);
     // `depends_on::read` needs all services first.
@@ -39,12 +40,12 @@ pub(super) fn service(
         let note = Problem::Ignored { why };
         errors.borrow_mut().note(build.key(), &build.path, note);
     }
-    let spec = spec(name, image, &mut keys, sections, external);
+    let spec = Spec(spec(name, image, &mut keys, sections, external));
     limit_variables(&spec, &place, errors);
     spec
 }
 
-pub(super) fn limit_variables(spec: &Value, service: &Field<'_>, errors: &RefCell<Diagnostics>) {
+pub(super) fn limit_variables(spec: &Spec, service: &Field<'_>, errors: &RefCell<Diagnostics>) {
     if items(&container_spec(spec)["Env"]).count() > MAX_VARIABLES {
         let problem = Problem::TooMuch("a service has more than 10,000 variables");
         errors

@@ -3,10 +3,10 @@
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 
-use serde_json::Value;
 use swarmer_core::config::diagnostics::Diagnostics;
 use swarmer_core::config::error::Problem;
 use swarmer_core::config::field::Field;
+use swarmer_plan::spec::Spec;
 use swarmer_plan::spec::stack::{Condition, Stack};
 
 use super::keys::Keys;
@@ -102,7 +102,7 @@ fn entries_with_a_condition<'t>(
 fn dependency<'t>(
     name: &str,
     entry: Field<'t>,
-    spec: Option<&Value>,
+    spec: Option<&Spec>,
     errors: &RefCell<Diagnostics>,
 ) -> Option<Dependency<'t>> {
     if entry.scalar().is_some() || entry.items().is_some() {
@@ -151,7 +151,7 @@ fn dependency<'t>(
     })
 }
 
-fn restarts_after_success(spec: &Value) -> bool {
+fn restarts_after_success(spec: &Spec) -> bool {
     let mode = &spec["Mode"];
     let restart = spec["TaskTemplate"]["RestartPolicy"]["Condition"].as_str();
     mode["ReplicatedJob"].is_null()

@@ -8,11 +8,10 @@ use std::collections::BTreeMap;
 use serde::Serialize;
 use serde_json::{Value, json};
 use swarmer_core::config::write_yaml;
+use swarmer_plan::spec::Spec;
 use swarmer_plan::spec::image::ImageRef;
-use swarmer_plan::spec::image_copy::original_of;
 use swarmer_plan::spec::json::{container_spec, items, string};
 use swarmer_plan::spec::labels::{IMAGE_LABEL, STACK_LABEL};
-use swarmer_plan::spec::views::SpecView;
 use swarmer_plan::stacks::stack_changes::facts::{compose_key, line};
 use swarmer_plan::stacks::stack_changes::{name_in_file, service_changes};
 
@@ -80,7 +79,7 @@ struct Writer<'s> {
 
 /// With it `swarmer deploy` finds nothing to change; comments say what a Compose file can't. `spec` has
 /// the names of networks, not their ids, and `networks` is what Docker knows of them.
-pub fn compose_file(spec: &Value, networks: &BTreeMap<String, Value>) -> String {
+pub fn compose_file(spec: &Spec, networks: &BTreeMap<String, Value>) -> String {
     let full = string(&spec["Name"]);
     let stack = string(&spec["Labels"][STACK_LABEL]);
     let mut writer = Writer {
@@ -117,7 +116,7 @@ pub fn compose_file(spec: &Value, networks: &BTreeMap<String, Value>) -> String 
 }
 
 /// What a deploy of the file would take away.
-fn lost(spec: &Value, stack: &str, text: &str) -> Vec<String> {
+fn lost(spec: &Spec, stack: &str, text: &str) -> Vec<String> {
     let file = ComposeFile {
         name: "it",
         text,
@@ -144,8 +143,8 @@ fn lost(spec: &Value, stack: &str, text: &str) -> Vec<String> {
 }
 
 /// As the service was given it; Docker adds the digest.
-fn image(spec: &Value) -> String {
-    let image = &original_of(spec);
+fn image(spec: &Spec) -> String {
+    let image = &spec.original_image();
     let given = string(&spec["Labels"][IMAGE_LABEL]);
     let named = ImageRef(image).without_digest();
     let is_given = image == given || named.strip_suffix(":latest").unwrap_or(named) == given;
@@ -157,7 +156,7 @@ fn image(spec: &Value) -> String {
 }
 
 impl Writer<'_> {
-    fn service(&mut self, spec: &Value, networks: &BTreeMap<String, Value>) -> Entries {
+    fn service(&mut self, spec: &Spec, networks: &BTreeMap<String, Value>) -> Entries {
         let mut keys = Entries::new();
         for (at, names) in RENAMED {
             for name in names.split(' ') {
@@ -170,7 +169,7 @@ impl Writer<'_> {
         }
         let task = &spec["TaskTemplate"];
         let container = container_spec(spec);
-        let mounts = SpecView(spec).mounts();
+        let mounts = spec.mounts();
         let reserved = &task["Resources"]["Reservations"]["GenericResources"];
         for (key, value) in [
             ("deploy.labels", labels(&spec["Labels"])),

@@ -7,6 +7,7 @@ use serde_json::{Value, json};
 use swarmer_core::config::diagnostics::Diagnostics;
 use swarmer_core::config::error::Problem;
 use swarmer_core::config::field::Field;
+use swarmer_plan::spec::Spec;
 use swarmer_plan::spec::labels::STACK_LABEL;
 use swarmer_plan::spec::stack::{Stack, StackFile};
 
@@ -364,7 +365,7 @@ impl<'a> Sections<'a> {
         found.into_iter().map(|(_, reference)| reference).collect()
     }
 
-    pub(super) fn stack(&self, services: BTreeMap<String, Value>) -> Stack {
+    pub(super) fn stack(&self, services: BTreeMap<String, Spec>) -> Stack {
         let mut networks = BTreeMap::new();
         let mut external = BTreeSet::new();
         for network in self.networks.values().filter(|network| network.used.get()) {

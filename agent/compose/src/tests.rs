@@ -1,4 +1,5 @@
-use serde_json::{Value, json};
+use serde_json::json;
+use swarmer_plan::spec::Spec;
 use swarmer_plan::spec::stack::Stack;
 
 use super::ComposeFile;
@@ -26,7 +27,7 @@ pub(super) fn read(text: &str) -> Result<Stack, String> {
 }
 
 /// The service `web`, of which the file says no more than `lines`.
-fn web(lines: &str) -> Value {
+fn web(lines: &str) -> Spec {
     let text = format!("services:\n  web:\n    image: nginx\n{lines}");
     read(&text).unwrap().services["shop_web"].clone()
 }

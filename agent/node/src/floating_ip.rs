@@ -17,7 +17,7 @@ use swarmer_plan::floating_ip::{
     FLOATING_IP, FloatingReport, RELEASE_FILE, RUN_DIRECTORY, in_use, refusal,
 };
 use swarmer_plan::proxy::SETTING;
-use swarmer_plan::spec::node::{Availability, NodeView};
+use swarmer_plan::spec::node::Availability;
 use swarmer_runtime::disk::{self, DataDir, DiskError};
 use swarmer_runtime::task::{Looper, Next, Shutdown, clock};
 use tokio::net::UdpSocket;
@@ -168,6 +168,6 @@ impl FloatingIp {
         let listed = timeout(INTERVAL, self.engine.list_nodes(Filter::ids(&[&id]))).await;
         let node = listed.ok()?.ok()?.pop()?;
         let mut all = Availability::NAMES.into_iter().map(|(_, known)| known);
-        all.find(|known| NodeView(&node).has_availability(*known))
+        all.find(|known| node.has_availability(*known))
     }
 }

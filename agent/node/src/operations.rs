@@ -9,7 +9,6 @@ use swarmer_plan::operations::run::is_abandoned;
 use swarmer_plan::operations::run::request::own_files;
 use swarmer_plan::operations::selection::name;
 use swarmer_plan::operations::task::Task;
-use swarmer_plan::spec::views::{ServiceView, spec_of};
 use swarmer_runtime::task::{Looper, Next, Shutdown, clock};
 
 use crate::docker::{EngineError, Filter, LocalEngine};
@@ -37,8 +36,8 @@ async fn remove_abandoned(store: &Store, engine: &LocalEngine) -> Result<(), Eng
     if runs.is_empty() || store.linearize().await.is_err() {
         return Ok(());
     }
-    let ids: Vec<&str> = runs.iter().map(|run| ServiceView(run).id()).collect();
-    let tasks = Task::list(&engine.list_tasks(Filter::services(&ids)).await?.into());
+    let ids: Vec<&str> = runs.iter().map(|run| run.id()).collect();
+    let tasks = Task::list(&engine.list_tasks(Filter::services(&ids)).await?);
     let has_session = |id: &str| {
         let state = store.state();
         id.parse::<SessionId>()
@@ -47,7 +46,7 @@ async fn remove_abandoned(store: &Store, engine: &LocalEngine) -> Result<(), Eng
     for run in &runs {
         if is_abandoned(run, &tasks, has_session, clock::unix_millis()) {
             engine.remove_service(name(run)).await?;
-            for path in own_files(spec_of(run)) {
+            for path in own_files(run.spec()) {
                 engine.remove_run_file(&path).await?;
             }
             tracing::info!(

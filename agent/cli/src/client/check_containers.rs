@@ -10,8 +10,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use serde_json::{Value, json};
+use swarmer_plan::spec::Node;
 use swarmer_plan::spec::json::{items, string};
-use swarmer_plan::spec::node::NodeView;
 use swarmer_plan::spec::views::ContainerView;
 use swarmer_runtime::http_client::{AgentClient, Request, Target, escape};
 use swarmer_runtime::machine::own_architecture;
@@ -85,7 +85,9 @@ impl CheckEngine {
     /// The IDs of the drained and paused Swarm nodes, which cannot attach a container to an overlay network.
     pub async fn inactive_nodes(&self) -> Result<Vec<String>, Failure> {
         let nodes = self.0.call(Request::get("/nodes")).await?;
-        let inactive = items(&nodes).map(NodeView).filter(|node| !node.is_active());
+        let inactive = items(&nodes)
+            .map(Node::from_json)
+            .filter(|node| !node.is_active());
         Ok(inactive.map(|node| node.id().to_owned()).collect())
     }
 

@@ -10,6 +10,7 @@ use hyper::upgrade::Upgraded;
 use hyper_util::rt::TokioIo;
 use parking_lot::Mutex;
 use rustls::ClientConfig;
+use serde::de::DeserializeOwned;
 use serde_json::Value;
 use swarmer_core::model::grant::RestrictedRole;
 use swarmer_core::model::{ClusterStatus, MemberStatus, MemberSummary};
@@ -260,6 +261,19 @@ impl Engines {
                 "To enable Docker on a server, remove `docker: {enabled: false}` from its configuration file.",
             )
         }))
+    }
+
+    /// Asks a manager for a list of objects. Docker sends some empty lists as `null`.
+    pub(crate) async fn list<T: DeserializeOwned>(&self, path: &str) -> Result<Vec<T>, Failure> {
+        let listed = self.manager(Request::get(path)).await?;
+        serde_json::from_value(listed)
+            .map(Option::unwrap_or_default)
+            .map_err(|_| {
+                Failure::new(
+                    format!("Docker's response to GET {path} is not a list"),
+                    "Try again.",
+                )
+            })
     }
 }
 

@@ -4,9 +4,9 @@
 use std::time::{Duration, Instant};
 
 use serde::Deserialize;
-use serde_json::Value;
 use swarmer_api::swarm::SwarmServiceStatus;
 use swarmer_core::model::{ClusterStatus, MemberSummary};
+use swarmer_plan::spec::Service;
 use swarmer_plan::upgrade::rolling::RollingUpgrade;
 use swarmer_plan::upgrade::settings::Settings;
 use swarmer_plan::upgrade::spread::may_spread;
@@ -46,7 +46,7 @@ pub(super) enum Leader {
 
 impl NodeActions<'_> {
     /// The services as Docker itself has them, or `None` if there is no Swarm.
-    async fn specs(&self) -> Result<Option<Value>, Failure> {
+    async fn specs(&self) -> Result<Option<Vec<Service>>, Failure> {
         let manager = self.newest(None)?;
         if !Self::is_in_swarm(manager) {
             return Ok(None);

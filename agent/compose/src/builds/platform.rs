@@ -1,8 +1,7 @@
 //! Chooses the platform of a build, and the nodes that can build it.
 
 use serde_json::{Value, json};
-use swarmer_plan::spec::json::items;
-use swarmer_plan::spec::node::NodeView;
+use swarmer_plan::spec::{Node, Spec};
 use swarmer_plan::stacks::agent_ports::allowed_nodes;
 
 /// Translates the kernel's name of an architecture, which nodes report, into the name that images use.
@@ -16,8 +15,8 @@ fn normalized(architecture: &str) -> &str {
     }
 }
 
-fn of_node(node: &Value) -> &str {
-    normalized(NodeView(node).architecture())
+fn of_node(node: &Node) -> &str {
+    normalized(node.architecture())
 }
 
 fn of_platform(platform: &str) -> &str {
@@ -25,8 +24,8 @@ fn of_platform(platform: &str) -> &str {
 }
 
 /// Reduces Docker's list of nodes to what decides a build's platform, for a client without access to the Docker API.
-pub fn summaries(nodes: &Value, sees_volume: impl Fn(&str) -> bool) -> Value {
-    let summary = |node: &Value| {
+pub fn summaries(nodes: &[Node], sees_volume: impl Fn(&str) -> bool) -> Value {
+    let summary = |node: &Node| {
         let description = &node["Description"];
         let mut spec = node["Spec"].clone();
         if let Some(Value::Object(labels)) = spec.get_mut("Labels") {
@@ -43,13 +42,13 @@ pub fn summaries(nodes: &Value, sees_volume: impl Fn(&str) -> bool) -> Value {
             },
         })
     };
-    items(nodes).map(summary).collect()
+    nodes.iter().map(summary).collect()
 }
 
 /// The platform of most of the nodes that constraints and pinned volumes allow for these services. Nodes that are down
 /// count too, so that an outage does not change the platform and with it every image.
-pub fn most_common(nodes: &Value, services: &[&Value]) -> String {
-    let mut allowed: Vec<&Value> = items(nodes).collect();
+pub fn most_common(nodes: &[Node], services: &[&Spec]) -> String {
+    let mut allowed: Vec<&Node> = nodes.iter().collect();
     for spec in services {
         let own = allowed_nodes(spec, nodes);
         if allowed.iter().any(|node| own.contains(node)) {
@@ -64,28 +63,31 @@ pub fn most_common(nodes: &Value, services: &[&Value]) -> String {
 }
 
 /// The names of the nodes that cannot run images of this platform.
-pub fn other_nodes<'n>(nodes: &'n Value, platform: &str) -> Vec<&'n str> {
-    items(nodes)
+pub fn other_nodes<'n>(nodes: &'n [Node], platform: &str) -> Vec<&'n str> {
+    nodes
+        .iter()
         .filter(|node| !["", of_platform(platform)].contains(&of_node(node)))
-        .map(|node| NodeView(node).hostname())
+        .map(|node| node.hostname())
         .collect()
 }
 
 /// In a cluster of mixed architectures, the constraint that keeps a service and its volumes on this platform.
-pub fn constraint(nodes: &Value, platform: &str) -> Option<String> {
-    let node = items(nodes).find(|node| of_node(node) == of_platform(platform))?;
-    let reported = NodeView(node).architecture();
+pub fn constraint(nodes: &[Node], platform: &str) -> Option<String> {
+    let node = nodes
+        .iter()
+        .find(|node| of_node(node) == of_platform(platform))?;
+    let reported = node.architecture();
     let is_mixed = !other_nodes(nodes, platform).is_empty();
     is_mixed.then(|| format!("node.platform.arch == {reported}"))
 }
 
 /// The IDs of the nodes that can build for a platform, best first. Workers come before managers, because a build
 /// can take all of a node's CPU time. The order is stable, so that the next build finds the cache.
-pub fn builders<'n>(nodes: &'n Value, platform: &str) -> Vec<&'n str> {
-    let can_build = |node: &NodeView| node.is_ready() && of_node(node.0) == of_platform(platform);
-    let mut ready: Vec<_> = items(nodes).map(NodeView).filter(can_build).collect();
+pub fn builders<'n>(nodes: &'n [Node], platform: &str) -> Vec<&'n str> {
+    let can_build = |node: &&Node| node.is_ready() && of_node(node) == of_platform(platform);
+    let mut ready: Vec<_> = nodes.iter().filter(can_build).collect();
     ready.sort_by_key(|node| (!node.is_active(), node.is_manager(), node.hostname()));
-    ready.into_iter().map(NodeView::id).collect()
+    ready.into_iter().map(Node::id).collect()
 }
 
 #[cfg(test)]
@@ -105,24 +107,25 @@ mod tests {
 
     #[test]
     fn a_mixed_cluster_builds_for_most_nodes_on_a_ready_worker() {
-        let nodes = json!([
-            node("a", "x86_64", "manager", "ready"),
-            node("b", "aarch64", "manager", "ready"),
-            node("c", "aarch64", "worker", "down"),
-            node("d", "aarch64", "worker", "ready"),
-        ]);
+        let nodes = vec![
+            Node(node("a", "x86_64", "manager", "ready")),
+            Node(node("b", "aarch64", "manager", "ready")),
+            Node(node("c", "aarch64", "worker", "down")),
+            Node(node("d", "aarch64", "worker", "ready")),
+        ];
         assert_eq!(most_common(&nodes, &[]), "linux/arm64");
         assert_eq!(
-            most_common(&json!([nodes[1], nodes[0]]), &[]),
+            most_common(&[nodes[1].clone(), nodes[0].clone()], &[]),
             "linux/amd64"
         );
-        let on_a = json!({ "TaskTemplate": { "Placement": { "Constraints": ["node.id == a"] } } });
+        let on_a =
+            Spec(json!({ "TaskTemplate": { "Placement": { "Constraints": ["node.id == a"] } } }));
         assert_eq!(most_common(&nodes, &[&on_a]), "linux/amd64");
         assert_eq!(
             constraint(&nodes, "linux/arm64").unwrap(),
             "node.platform.arch == aarch64"
         );
-        assert_eq!(constraint(&json!([nodes[1]]), "linux/arm64"), None);
+        assert_eq!(constraint(&nodes[1..2], "linux/arm64"), None);
         assert_eq!(other_nodes(&nodes, "linux/arm64/v8"), ["a"]);
         assert_eq!(builders(&nodes, "linux/arm64"), ["d", "b"]);
         assert_eq!(builders(&nodes, "linux/x86_64"), ["a"]);

@@ -1,6 +1,7 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use swarmer_plan::spec::Spec;
 use swarmer_plan::spec::stack::Stack;
 use swarmer_plan::stacks::stack_changes::{Act, Change};
 
@@ -59,7 +60,7 @@ fn a_service_of_any_stack_is_the_same_after_a_deploy_of_its_file() {
             let found = service_changes(name, Some(spec), again);
             let none: &[Change] = &[];
             assert_eq!((found.act, &*found.changes), (Act::Keep, none), "{text}");
-            let container = |spec: &Value| tidy(&spec["TaskTemplate"]["ContainerSpec"]);
+            let container = |spec: &Spec| tidy(&spec["TaskTemplate"]["ContainerSpec"]);
             assert_eq!(container(again), container(spec), "{text}");
             assert!(!text.contains("Not in this file"), "{text}");
         }
@@ -68,7 +69,7 @@ fn a_service_of_any_stack_is_the_same_after_a_deploy_of_its_file() {
 
 #[test]
 fn the_file_is_what_a_person_would_write() {
-    let spec = json!({
+    let spec = Spec(json!({
         "Name": "shop_web",
         "Labels": { STACK_LABEL: "shop", IMAGE_LABEL: "nginx:1.29" },
         "TaskTemplate": {
@@ -85,7 +86,7 @@ fn the_file_is_what_a_person_would_write() {
         },
         "Mode": { "Replicated": { "Replicas": 3 } },
         "EndpointSpec": { "Mode": "vip", "Ports": [{ "TargetPort": 80, "PublishedPort": 8080, "Protocol": "tcp", "PublishMode": "ingress" }] },
-    });
+    }));
     let default = json!({ "Driver": "overlay", "Labels": { STACK_LABEL: "shop" } });
     let networks = BTreeMap::from([("shop_default".to_owned(), default)]);
     let expected = "\
@@ -120,7 +121,7 @@ fn a_service_of_docker_service_create_says_only_what_it_was_given() {
         "Parallelism": 1, "FailureAction": "rollback", "Monitor": 5_000_000_000_u64,
         "MaxFailureRatio": 0.2, "Order": "stop-first",
     });
-    let spec = json!({
+    let spec = Spec(json!({
         "Name": "greeter",
         "Labels": {},
         "TaskTemplate": {
@@ -140,7 +141,7 @@ fn a_service_of_docker_service_create_says_only_what_it_was_given() {
         "Mode": { "Replicated": { "Replicas": 1 } },
         "UpdateConfig": update,
         "EndpointSpec": { "Mode": "vip" },
-    });
+    }));
     let expected = "\
 # The current definition of greeter. It is not part of a stack, so deploying this file creates a second service, STACK_greeter.
 services:

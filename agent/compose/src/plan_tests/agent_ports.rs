@@ -1,5 +1,6 @@
 use serde_json::json;
 use swarmer_core::model::Ports;
+use swarmer_plan::spec::Node;
 use swarmer_plan::stacks::agent_ports::UsedPorts;
 use swarmer_plan::stacks::stack_changes::{StackPlan, StackProblem, service_changes};
 
@@ -36,14 +37,14 @@ fn conflicts(keys: &str, is_running: bool) -> Vec<StackProblem> {
         ..server
     };
     let used = UsedPorts {
-        nodes: &json!([
-            {
+        nodes: &vec![
+            Node(json!({
                 "Description": { "Hostname": "s1" },
                 "Status": { "Addr": "0.0.0.0" },
                 "ManagerStatus": { "Addr": "10.0.0.1:2377" },
-            },
-            { "Description": { "Hostname": "w1" }, "Status": { "Addr": "10.0.0.2" } },
-        ]),
+            })),
+            Node(json!({ "Description": { "Hostname": "w1" }, "Status": { "Addr": "10.0.0.2" } })),
+        ],
         swarm: &json!({ "DataPathPort": 7789 }),
         agents: vec![("10.0.0.1".into(), server), ("10.0.0.2".into(), worker)],
     };

@@ -1,7 +1,8 @@
 use serde_json::json;
 use swarmer_plan::jobs::{job_of, prepare, run_spec, template};
 use swarmer_plan::operations::run::is_abandoned;
-use swarmer_plan::spec::job_labels::{TIME_ZONE_LABEL, is_template};
+use swarmer_plan::spec::Service;
+use swarmer_plan::spec::job_labels::TIME_ZONE_LABEL;
 use swarmer_plan::spec::one_off::is_run;
 use swarmer_plan::spec::pins::ServiceVolumes;
 use swarmer_plan::spec::stack::Stack;
@@ -120,9 +121,14 @@ fn a_run_has_the_template_s_pinned_volumes_but_is_not_part_of_the_stack() {
     let service = ServiceVolumes::of(&name, &spec);
     assert_eq!(name, "shop_report-run-202612270300");
     assert!(service.pins.contains("shop_data") && service.stack.is_none());
-    assert!(!is_template(&spec) && job_of(&spec) == Some(NAME));
+    assert!(!spec.is_job_template() && job_of(&spec) == Some(NAME));
     assert!(spec["TaskTemplate"]["Networks"][0]["Aliases"].is_null());
-    assert!(!is_abandoned(&json!({ "Spec": spec }), &[], |_| false, 0));
+    assert!(!is_abandoned(
+        &Service(json!({ "Spec": spec })),
+        &[],
+        |_| false,
+        0
+    ));
     let [one, other] = ["a", "b"].map(|end| {
         let job = format!("{}{end}", "x".repeat(62));
         run_spec::service_name(&job, "202612270300")

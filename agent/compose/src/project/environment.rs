@@ -2,8 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use serde_json::{Value, json};
+use serde_json::json;
 use swarmer_core::config::yaml::{self, Node};
+use swarmer_plan::spec::Spec;
 use swarmer_plan::spec::environment::{EnvironmentTemplate, Override, Variables};
 use swarmer_plan::spec::json::{container_spec, items, string};
 use swarmer_plan::spec::stack::Stack;
@@ -179,7 +180,7 @@ pub(crate) fn escape_go_templates(assignment: &str) -> String {
     assignment.replace("{{", r#"{{"{{"}}"#)
 }
 
-pub(super) fn entries(spec: &Value) -> impl Iterator<Item = (&str, Option<&str>)> {
+pub(super) fn entries(spec: &Spec) -> impl Iterator<Item = (&str, Option<&str>)> {
     let all = items(&container_spec(spec)["Env"]).map(string);
     all.map(|entry| {
         entry

@@ -6,13 +6,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde_json::Value;
 use swarmer_core::model::list;
 use swarmer_plan::risks::VALUE_REVERTED;
+use swarmer_plan::spec::Spec;
 use swarmer_plan::spec::credentials::is_evident_credential;
 use swarmer_plan::spec::environment::{EnvironmentTemplate, Variables};
 use swarmer_plan::spec::image::ImageRef;
 use swarmer_plan::spec::json::labels;
 use swarmer_plan::spec::mask::SHORTEST_SECRET;
 use swarmer_plan::spec::stack::Stack;
-use swarmer_plan::spec::views::SpecView;
 use swarmer_plan::stacks::stack_changes::StackProblem;
 
 use super::environment::{entries, render, render_each};
@@ -128,7 +128,7 @@ pub fn rollback_problems(stack: &Stack, newest: &Stack, stored: &Variables) -> V
         let affected = Vec::from_iter(affected.map(|(service, _)| service.as_str()));
         let is_reverted = |service: Option<&str>| {
             let spec = service.and_then(|service| stack.services.get(service));
-            let tag = spec.and_then(|spec| ImageRef(SpecView(spec).image()).tag());
+            let tag = spec.and_then(|spec| ImageRef(spec.image()).tag());
             deployed_value(stack, service, &name).is_some_and(|earlier| {
                 deployed_value(newest, service, &name) != Some(earlier)
                     && !tag.is_some_and(|tag| !earlier.is_empty() && tag.contains(earlier))
@@ -208,8 +208,8 @@ fn is_credential(name: &str, value: &str) -> bool {
 }
 
 /// A service's environment and labels, without the empty values.
-fn named_values(spec: &Value) -> BTreeMap<&str, &str> {
-    let variables = SpecView(spec).container().env();
+fn named_values(spec: &Spec) -> BTreeMap<&str, &str> {
+    let variables = spec.container().env();
     let values = variables.filter_map(|entry| entry.split_once('='));
     let values = values.chain(labels(spec));
     values.filter(|(_, value)| !value.is_empty()).collect()
@@ -274,7 +274,7 @@ pub fn users_of(stack: &Stack, names: &BTreeSet<String>, stored: &Variables) -> 
 }
 
 /// The keys in which the environments of two specifications differ.
-pub fn differing_keys(one: &Value, other: &Value) -> BTreeSet<String> {
+pub fn differing_keys(one: &Spec, other: &Spec) -> BTreeSet<String> {
     let one: BTreeSet<_> = entries(one).collect();
     let other: BTreeSet<_> = entries(other).collect();
     let differing = one.symmetric_difference(&other);

@@ -6,7 +6,6 @@ use serde_json::Value;
 use swarmer_core::config::diagnostics::Diagnostics;
 use swarmer_plan::spec::json::items;
 use swarmer_plan::spec::stack::Stack;
-use swarmer_plan::spec::views::SpecView;
 
 use super::context::{Context, Service, texts_at};
 use super::names::file_name;
@@ -44,7 +43,7 @@ impl Backends {
         let declared = context.sections.stack(BTreeMap::new()).configs;
         let mut backends = Self::default();
         for server in services.iter().filter(|service| !service.is_job()) {
-            let configs = SpecView(&server.spec).container().configs();
+            let configs = server.spec.container().configs();
             let names = configs.map(|config| config.name());
             let files = names.filter_map(|name| shipped.configs.get(name).or(declared.get(name)));
             let texts = files.filter_map(|file| str::from_utf8(&file.content).ok());

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use serde_json::{Value, json};
 use swarmer_core::config::field::Field;
+use swarmer_plan::spec::Spec;
 use swarmer_plan::spec::json::items;
 
 use super::super::container::{limit_variables, spec};
@@ -60,7 +61,7 @@ pub(super) fn read<'t>(
     let mut service = Service {
         name,
         field: field.clone(),
-        spec: spec(name, image, &mut keys, context.sections, &mut unused),
+        spec: Spec(spec(name, image, &mut keys, context.sections, &mut unused)),
         build_context: build.map(|build| build.context.clone()),
     };
     limit_variables(&service.spec, field, context.errors);

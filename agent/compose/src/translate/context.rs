@@ -6,8 +6,8 @@ use serde_json::Value;
 use swarmer_core::config::diagnostics::Diagnostics;
 use swarmer_core::config::error::Problem;
 use swarmer_core::config::field::Field;
+use swarmer_plan::spec::Spec;
 use swarmer_plan::spec::json::items;
-use swarmer_plan::spec::views::SpecView;
 
 use super::super::sections::Sections;
 use super::inputs::Inputs;
@@ -42,8 +42,7 @@ pub(super) struct Service<'t> {
     /// The name in the Compose file.
     pub(super) name: &'t str,
     pub(super) field: Field<'t>,
-    /// Docker's `ServiceSpec`.
-    pub(super) spec: Value,
+    pub(super) spec: Spec,
     /// The context from which the service's image is built.
     pub(super) build_context: Option<String>,
 }
@@ -68,7 +67,7 @@ impl Service<'_> {
     }
 
     pub(super) fn has_several_tasks(&self) -> bool {
-        self.is_global() || SpecView(&self.spec).replicas() > Some(1)
+        self.is_global() || self.spec.replicas() > Some(1)
     }
 
     /// Whether the Compose file defines a health check. The image may have one too.

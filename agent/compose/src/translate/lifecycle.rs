@@ -4,7 +4,6 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Value, json};
 use swarmer_core::config::diagnostics::Diagnostics;
-use swarmer_plan::spec::job_labels;
 use swarmer_plan::spec::json::items;
 use swarmer_plan::spec::stack::Condition;
 
@@ -38,8 +37,8 @@ pub(super) fn translate(context: &Context<'_>, service: &mut Service<'_>, is_awa
     if service.spec["TaskTemplate"]["RestartPolicy"].is_null() {
         service.spec["TaskTemplate"]["RestartPolicy"] = restart_policy(context, service);
     }
-    job_labels::move_labels(&mut service.spec);
-    if is_awaited || service.is_job() || job_labels::is_template(&service.spec) {
+    service.spec.move_job_labels();
+    if is_awaited || service.is_job() || service.spec.is_job_template() {
         return make_job(context, service);
     }
     match service.spec["TaskTemplate"]["RestartPolicy"]["Condition"].as_str() {
@@ -88,7 +87,7 @@ fn make_job(context: &Context<'_>, service: &mut Service<'_>) {
         } else {
             json!({ "ReplicatedJob": { "MaxConcurrent": count, "TotalCompletions": count } })
         };
-        let text = if job_labels::is_template(&service.spec) {
+        let text = if service.spec.is_job_template() {
             "runs on its schedule, and not at a deploy"
         } else {
             "runs as a job, because another service waits for it to complete"

@@ -37,7 +37,6 @@ use std::collections::BTreeSet;
 use swarmer_core::config::diagnostics::Diagnostics;
 use swarmer_core::config::error::ConfigErrors;
 use swarmer_core::config::field::Field;
-use swarmer_plan::spec::pins::has_data;
 use swarmer_plan::spec::stack::Stack;
 
 use self::context::{Context, Service};
@@ -97,7 +96,7 @@ impl Translation {
             stack
                 .services
                 .get(*name)
-                .is_some_and(|spec| !has_data(spec))
+                .is_some_and(|spec| !spec.has_data())
         };
         let jobs = stack.depends_on.iter().filter(|(name, needed)| {
             stack.is_awaited(name)

@@ -6,7 +6,7 @@ use serde_json::json;
 use swarmer_plan::spec::choices::is_shell_command;
 use swarmer_plan::spec::json::container_spec;
 use swarmer_plan::spec::stack::PORT_CHECK;
-use swarmer_plan::spec::views::{PortView, SpecView};
+use swarmer_plan::spec::views::PortView;
 
 use super::backends::Backends;
 use super::context::{Context, Service};
@@ -28,7 +28,7 @@ pub(super) fn translate(context: &Context<'_>, services: &mut [Service<'_>], vol
     let jobs: BTreeSet<&str> = jobs.map(|job| job.name).collect();
     for service in services {
         let ports = backends.ports.get(service.name);
-        let is_published = SpecView(&service.spec).ports().next().is_some();
+        let is_published = service.spec.ports().next().is_some();
         let is_public_web_server = is_published && backends.web_servers.contains(service.name);
         let has_visitors = service.is_behind_proxy() || ports.is_some() || is_public_web_server;
         // The rules for a backend's volumes do not apply to a service that the proxy reaches directly.
@@ -53,7 +53,7 @@ pub(super) fn translate(context: &Context<'_>, services: &mut [Service<'_>], vol
 
 fn holds_node_port(service: &Service<'_>) -> bool {
     let is_on_node = |port: PortView| port.is_host_mode() && port.published() != Some(0);
-    service.uses_host_network() || SpecView(&service.spec).ports().any(is_on_node)
+    service.uses_host_network() || service.spec.ports().any(is_on_node)
 }
 
 /// Why two of the service's containers cannot run at once. `has_exclusive_data`: the service writes to storage that

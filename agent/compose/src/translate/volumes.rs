@@ -9,7 +9,7 @@ use swarmer_plan::spec::json::{items_mut, string};
 use swarmer_plan::spec::labels::{CACHE_LABEL, CACHE_PATHS_LABEL, SHARED_LABEL};
 use swarmer_plan::spec::pins::holds_served_files;
 use swarmer_plan::spec::stack::Stack;
-use swarmer_plan::spec::views::{MountView, SpecView};
+use swarmer_plan::spec::views::MountView;
 
 use super::super::keys::Keys;
 use super::super::mounts;
@@ -301,7 +301,7 @@ impl Volumes {
         let is_writer = |name: &&String| {
             !jobs.contains(name.as_str()) && web_servers.is_none_or(|all| !all.contains(*name))
         };
-        SpecView(&service.spec).mounts().any(|mount| {
+        service.spec.mounts().any(|mount| {
             let source = mount.source();
             let is_shared = self.by_name.get(source).is_some_and(|volume| {
                 let running = volume.writers.iter().filter(is_writer);
@@ -364,11 +364,10 @@ fn generated(context: &Context<'_>, name: &str, one: &ServiceMount<'_>) -> Value
 
 /// A bind mount has no labels, so the service's label names its path.
 fn label_cache_path(service: &mut Service<'_>, target: &str) {
-    let paths = format!(
-        "{} {target}",
-        SpecView(&service.spec).label(CACHE_PATHS_LABEL)
-    );
-    SpecView::set_label(&mut service.spec, CACHE_PATHS_LABEL, paths.trim_start());
+    let paths = format!("{} {target}", service.spec.label(CACHE_PATHS_LABEL));
+    service
+        .spec
+        .set_label(CACHE_PATHS_LABEL, paths.trim_start());
 }
 
 fn label_mounts(service: &mut Service<'_>, volume: &str, label: &str) {

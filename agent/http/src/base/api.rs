@@ -14,6 +14,7 @@ use swarmer_cluster::local_node::LocalNode;
 use swarmer_cluster::local_services::LocalServices;
 use swarmer_cluster::store::{Store, StoreError};
 use swarmer_core::model::{NodeId, Op, Reply as Committed, Requester};
+use swarmer_plan::spec::Service;
 use swarmer_runtime::task::RepeatedLog;
 use tokio::sync::watch;
 
@@ -26,8 +27,8 @@ use super::turns::Turns;
 
 /// The agent's features, whose types this crate does not know.
 pub trait Features: Any + Send + Sync {
-    /// Docker's list of the Swarm's services. If the engine does not answer, returns the last known list, or null.
-    fn swarm_services(&self) -> BoxFuture<'_, Arc<Value>>;
+    /// Docker's list of the Swarm's services. If the engine does not answer, returns the last known list, if any.
+    fn swarm_services(&self) -> BoxFuture<'_, Option<Arc<[Service]>>>;
 
     /// Fails if this server's engine is down, or is no Swarm manager. Clients then send their request to another
     /// server, so a handler may call this only before it has changed anything.

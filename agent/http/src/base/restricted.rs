@@ -41,7 +41,7 @@ pub(crate) async fn mask(api: &Api, grant: Grant, response: Response) -> Respons
         let state = api.store().state();
         Mask::of_stacks(
             |stack| previews::sees_stack(&state, &grant, stack),
-            &services,
+            services.as_deref(),
         )
         .response(&mut value);
     }

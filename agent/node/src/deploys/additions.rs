@@ -3,7 +3,6 @@
 use swarmer_plan::access::containers::hide_keys;
 use swarmer_plan::access::previews::PREVIEWS;
 use swarmer_plan::spec::labels::{API_LABEL, SITE_CA_LABEL};
-use swarmer_plan::spec::site_ca;
 use swarmer_plan::spec::stack::Stack;
 use swarmer_plan::stacks::observation::Observation;
 use swarmer_plan::stacks::stack_changes::StackProblem;
@@ -41,7 +40,7 @@ impl Deploys {
 fn add_site_ca(stack: &mut Stack) -> Option<StackProblem> {
     let mut is_used = false;
     for (name, spec) in &mut stack.services {
-        match site_ca::add(spec) {
+        match spec.add_site_ca() {
             Ok(has_label) => is_used |= has_label,
             Err(why) => {
                 let what = format!("{name}: {why}");

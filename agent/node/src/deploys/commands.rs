@@ -1,12 +1,9 @@
 //! Keeps Swarm from restarting a one-off command that has exited: see [`finished`].
 
-use serde_json::Value;
 use swarmer_core::model::Requester;
 use swarmer_plan::deploys::finished;
 use swarmer_plan::health::crashes::{CRASHES, Crash, Crashes};
-use swarmer_plan::spec::node::NodeView;
-use swarmer_plan::spec::task::TaskView;
-use swarmer_plan::spec::views::{ServiceView, spec_of};
+use swarmer_plan::spec::{Node, Service, Task};
 use swarmer_plan::stacks::observation::Observation;
 use swarmer_runtime::task::clock;
 
@@ -18,10 +15,10 @@ impl Deploys {
     pub(crate) async fn finish_command(
         &self,
         observation: &Observation,
-        service: &Value,
+        service: &Service,
     ) -> Result<bool, EngineError> {
-        if finished::is_finished(spec_of(service)) {
-            let code = finished::failure_code(spec_of(service));
+        if finished::is_finished(service.spec()) {
+            let code = finished::failure_code(service.spec());
             return self.engine.finish_service(service, code).await;
         }
         let Some(task) = finished::ended_task(observation, service) else {
@@ -31,7 +28,7 @@ impl Deploys {
         if code.is_some()
             && let Err(error) = self.record_failure(observation, service, task).await
         {
-            let service = ServiceView(service).name();
+            let service = service.name();
             tracing::warn!(
                 service,
                 error = error.redacted(),
@@ -45,15 +42,15 @@ impl Deploys {
     async fn record_failure(
         &self,
         observation: &Observation,
-        service: &Value,
-        task: TaskView<'_>,
+        service: &Service,
+        task: &Task,
     ) -> Result<(), DeployError> {
-        let name = ServiceView(service).name();
-        let service_id = ServiceView(service).id();
-        let mut nodes = observation.nodes.iter().map(NodeView);
+        let name = service.name();
+        let service_id = service.id();
+        let mut nodes = observation.nodes.iter();
         let node = nodes.find(|node| node.id() == task.node_id());
-        let node = node.map_or(task.node_id(), NodeView::hostname);
-        let found = Vec::from_iter(Crash::read(task.json, node, clock::unix_millis()));
+        let node = node.map_or(task.node_id(), Node::hostname);
+        let found = Vec::from_iter(Crash::read(task, node, clock::unix_millis()));
         let (before, index) = CRASHES.named(name).read(&self.store.state())?;
         let own = before.filter(|crashes| crashes.service_id == service_id);
         let mut crashes = own.unwrap_or_else(|| Crashes {

@@ -8,7 +8,6 @@ use flate2::read::GzDecoder;
 use flate2::write::GzEncoder;
 use serde::{Deserialize, Serialize};
 use swarmer_plan::spec::stack::Stack;
-use swarmer_plan::spec::views::SpecView;
 use swarmer_runtime::disk::DiskError;
 use swarmer_runtime::pki::PkiError;
 
@@ -52,7 +51,7 @@ impl Content {
             .chain([&self.stack])
             .flat_map(|stack| &stack.services);
         services
-            .map(|(name, spec)| (name.clone(), SpecView(spec).image().to_owned()))
+            .map(|(name, spec)| (name.clone(), spec.image().to_owned()))
             .collect()
     }
 

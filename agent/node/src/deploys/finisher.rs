@@ -8,14 +8,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use serde_json::Value;
 use swarmer_cluster::store::Store;
 use swarmer_core::model::{NewEvent, Requester, Subject};
 use swarmer_plan::deploys::exit_causes::ExitCause;
 use swarmer_plan::deploys::finished::{self, Exit};
 use swarmer_plan::spec::labels::STACK_LABEL;
-use swarmer_plan::spec::task::{TaskState, TaskView};
-use swarmer_plan::spec::views::{ServiceView, spec_of};
+use swarmer_plan::spec::task::TaskState;
+use swarmer_plan::spec::{Service, Task};
 use swarmer_runtime::task::{Looper, Next, Shutdown, clock};
 
 use super::Deploys;
@@ -75,23 +74,22 @@ impl Finisher {
             .await?;
         services.retain(|service| finished::is_watched(service, clock::unix_millis()));
         self.is_watching = !services.is_empty();
-        let ids = Vec::from_iter(services.iter().map(|service| ServiceView(service).id()));
+        let ids = Vec::from_iter(services.iter().map(|service| service.id()));
         let mut tasks = self.engine.list_tasks(Filter::services(&ids)).await?;
-        tasks.retain(|task| finished::ends_command(TaskView::of(task)));
-        let is_new = |task: TaskView| !self.handled.contains(task.id());
-        let ended =
-            (services.iter()).filter(|service| TaskView::all_of(&tasks, service).any(is_new));
+        tasks.retain(|task| finished::ends_command(task));
+        let is_new = |task: &Task| !self.handled.contains(task.id());
+        let ended = (services.iter()).filter(|service| service.tasks_in(&tasks).any(is_new));
         let results = join_all(Vec::from_iter(ended.map(|service| self.finish(service)))).await;
         results.into_iter().collect::<Result<(), _>>()?;
-        let completed = tasks.iter().map(|task| TaskView::of(task).id().to_owned());
+        let completed = tasks.iter().map(|task| task.id().to_owned());
         self.handled = completed.collect();
         Ok(())
     }
 
     /// Repeats the update if it conflicts with another one, or if Swarm misses a task that changes at the same moment.
-    async fn finish(&self, listed: &Value) -> Result<(), EngineError> {
-        let name = ServiceView(listed).name();
-        let stack = ServiceView(listed).label(STACK_LABEL);
+    async fn finish(&self, listed: &Service) -> Result<(), EngineError> {
+        let name = listed.name();
+        let stack = listed.label(STACK_LABEL);
         let mut has_completed = false;
         for _ in 0..UPDATE_ATTEMPTS {
             let observation = self.engine.observe_stack(stack).await?;
@@ -108,7 +106,7 @@ impl Finisher {
             let is_written = self.deploys.finish_command(&observation, service).await?;
             // A failure has the event of a crash.
             has_completed |= is_written
-                && !finished::is_finished(spec_of(service))
+                && !finished::is_finished(service.spec())
                 && finished::ended_task(&observation, service)
                     .is_some_and(|task| task.state() == TaskState::Complete);
             tokio::time::sleep(AFTER_AN_UPDATE).await;

@@ -3,9 +3,8 @@
 use std::time::Duration;
 
 use swarmer_cluster::peers::inventory;
-use swarmer_plan::spec::health_output;
 use swarmer_plan::spec::labels::STACK_LABEL;
-use swarmer_plan::spec::task::TaskView;
+use swarmer_plan::spec::{Task, health_output};
 use swarmer_plan::stacks::masking::mask_texts;
 use swarmer_plan::swarm::NODES;
 use swarmer_runtime::http_client::escape_path;
@@ -26,21 +25,21 @@ impl Deploys {
 
     async fn health_output(&self, task: &str) -> Option<String> {
         let path = format!("/tasks/{}", escape_path(task));
-        let task = self.engine.get("task inspect", &path).await.ok()?;
-        let container = TaskView::of(&task).container_id();
-        if container.is_empty() || !health_output::explains(&task) {
+        let task = Task(self.engine.get("task inspect", &path).await.ok()?);
+        let container = task.container_id();
+        if container.is_empty() || !task.is_explained_by_health_check() {
             return None;
         }
         let state = self.store.state();
         let mut nodes = NODES.read(&state).ok()?.0?.nodes.into_iter();
-        let (id, _) = nodes.find(|(_, entry)| entry.swarm == TaskView::of(&task).node_id())?;
+        let (id, _) = nodes.find(|(_, entry)| entry.swarm == task.node_id())?;
         let member = state
             .member(id)
             .filter(|member| !member.status.is_unreachable())?;
         let mut output =
             inventory::health_output(&self.store, member, container.to_owned()).await?;
         // The node has masked the container's own secrets. The stack's definition knows further ones.
-        let stack = TaskView::of(&task).container().label(STACK_LABEL);
+        let stack = task.container().label(STACK_LABEL);
         let (history, _) = self.history(stack).ok()?;
         if let Some(deploy) = history.deploys.last() {
             let stack = self.content(deploy).await.ok()?.stack;

@@ -5,7 +5,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use futures_util::future::{BoxFuture, Shared, join_all};
-use serde_json::Value;
 use swarmer_cluster::peers::inventory;
 use swarmer_core::model::duration;
 use swarmer_plan::deploys::logins::Access;
@@ -14,10 +13,9 @@ use swarmer_plan::deploys::verdict::Verdict;
 use swarmer_plan::deploys::{Deploy, histories};
 use swarmer_plan::image_copies::{Copies, KeptImages, MissingCopy, without_copy};
 use swarmer_plan::spec::image::ImageRef;
-use swarmer_plan::spec::image_copy::{COPY_LABEL, original, original_of};
-use swarmer_plan::spec::node::NodeView;
+use swarmer_plan::spec::image_copy::{COPY_LABEL, original};
 use swarmer_plan::spec::stack::Stack;
-use swarmer_plan::spec::views::{into_spec, spec_of};
+use swarmer_plan::spec::{Service, Spec};
 use swarmer_plan::stacks::agent_ports::allowed_nodes;
 use swarmer_plan::stacks::observation::Observation;
 use swarmer_plan::stacks::stack_changes::StackProblem;
@@ -156,7 +154,7 @@ impl Deploys {
             .filter(|(name, _)| services.contains(*name))
         {
             let named = (present.service(name))
-                .and_then(|service| copies.still_named(spec_of(service), spec));
+                .and_then(|service| copies.still_named(service.spec(), spec));
             if let Some(copy) = copies.for_service(spec, &present.nodes).or(named.clone()) {
                 new.extend(named.is_none().then(|| copy.clone()));
                 chosen.insert(name.clone(), copy);
@@ -191,7 +189,7 @@ impl Deploys {
     }
 
     /// The copy that a run of this service or job starts from, unless one of its nodes cannot pull it.
-    pub(crate) async fn copy_for_run(&self, spec: &Value) -> Option<String> {
+    pub(crate) async fn copy_for_run(&self, spec: &Spec) -> Option<String> {
         let copies = Copies::of(&self.store.state());
         if copies.is_empty() {
             return None;
@@ -202,16 +200,15 @@ impl Deploys {
             .ok()?;
         let copy = copies.for_service(spec, &nodes)?;
         let objections = inventory::probe(&self.store, std::slice::from_ref(&copy), |_| true).await;
-        let nodes = nodes.into();
         let allowed = allowed_nodes(spec, &nodes);
         let mut objecting = objections.values().map(|inventory| &inventory.swarm_node);
-        let is_blocked = objecting.any(|id| allowed.iter().any(|node| NodeView(node).id() == id));
+        let is_blocked = objecting.any(|id| allowed.iter().any(|node| node.id() == id));
         (!is_blocked).then_some(copy)
     }
 
     /// Whether the image's own registry provides the image of a stack's service now.
-    pub(crate) async fn is_original_available(&self, spec: &Value) -> bool {
-        let image = original_of(spec);
+    pub(crate) async fn is_original_available(&self, spec: &Spec) -> bool {
+        let image = spec.original_image();
         let login = self.job_login(spec).await;
         self.engine.access_soon(&image, login.as_deref()).await == Access::Granted
     }
@@ -252,8 +249,8 @@ impl Deploys {
     }
 
     /// The specifications of the Swarm's services.
-    pub(crate) async fn service_specs(&self) -> Result<Vec<Value>, DeployError> {
+    pub(crate) async fn service_specs(&self) -> Result<Vec<Spec>, DeployError> {
         let services = self.engine.list_services(Filter::ALL).await?.into_iter();
-        Ok(services.map(into_spec).collect())
+        Ok(services.map(Service::into_spec).collect())
     }
 }

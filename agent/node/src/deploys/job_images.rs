@@ -10,10 +10,8 @@ use swarmer_core::model::Member;
 use swarmer_plan::deploys::Deploy;
 use swarmer_plan::deploys::logins::Logins;
 use swarmer_plan::image_copies::Copies;
-use swarmer_plan::spec::job_labels::is_template;
-use swarmer_plan::spec::node::NodeView;
+use swarmer_plan::spec::Spec;
 use swarmer_plan::spec::stack::Stack;
-use swarmer_plan::spec::views::SpecView;
 use swarmer_plan::stacks::agent_ports::allowed_nodes;
 use swarmer_runtime::task;
 
@@ -38,7 +36,7 @@ impl Deploys {
         deploy: &Deploy,
         stack: &Stack,
     ) -> Result<(), DeployError> {
-        if !stack.services.values().any(is_template) {
+        if !stack.services.values().any(Spec::is_job_template) {
             return Ok(());
         }
         let (logins, _) = self.logins(&stack.name).await?;
@@ -62,7 +60,10 @@ impl Deploys {
     }
 
     async fn job_pulls(&self, stack: &Stack, logins: &Logins) -> Vec<Pull> {
-        let templates = stack.services.values().filter(|spec| is_template(spec));
+        let templates = stack
+            .services
+            .values()
+            .filter(|spec| spec.is_job_template());
         let private = templates.filter_map(|spec| Some((spec, logins.get(spec)?)));
         let mut private: Vec<_> = private.collect();
         if private.is_empty() {
@@ -78,20 +79,19 @@ impl Deploys {
         // A run that starts from the cluster's copy needs no login.
         let copies = Copies::of(&state);
         private.retain(|(spec, _)| copies.for_service(spec, &nodes).is_none());
-        let nodes = nodes.into();
         let known = cluster_nodes(&state);
         let mut pulls = Vec::new();
         for (spec, login) in private {
             let allowed = allowed_nodes(spec, &nodes).into_iter();
-            let allowed = allowed.filter_map(|node| known.get(NodeView(node).id()));
+            let allowed = allowed.filter_map(|node| known.get(node.id()));
             for node in allowed.filter(|node| !node.unreachable) {
                 let member = state
                     .members()
                     .find(|member| member.name.as_str() == node.name);
                 pulls.extend(member.map(|member| Pull {
-                    job: SpecView(spec).name().to_owned(),
+                    job: spec.name().to_owned(),
                     node: Arc::clone(member),
-                    image: SpecView(spec).image().to_owned(),
+                    image: spec.image().to_owned(),
                     login: login.to_owned(),
                 }));
             }

@@ -3,17 +3,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use futures_util::future::join_all;
-use serde_json::Value;
 use swarmer_core::config::Secret;
 use swarmer_plan::deploys::logins::{
     Access, LOGINS, Logins, Offer, Refresh, SealedLogins, repository_of,
 };
 use swarmer_plan::deploys::project::Command;
 use swarmer_plan::deploys::{Deploy, Progress};
-use swarmer_plan::spec::image_copy::original_of;
-use swarmer_plan::spec::job_labels::is_template;
 use swarmer_plan::spec::stack::Stack;
-use swarmer_plan::spec::views::{SpecView, spec_of};
+use swarmer_plan::spec::{Service, Spec};
 use swarmer_plan::stacks::observation::Observation;
 use swarmer_plan::stacks::stack_changes::{StackPlan, StackProblem};
 
@@ -23,8 +20,8 @@ use crate::docker::{StackOptions, in_sequence};
 
 impl Deploys {
     /// The login for the runs of a scheduled job.
-    pub(crate) async fn job_login(&self, template: &Value) -> Option<String> {
-        let stack = SpecView(template).stack()?;
+    pub(crate) async fn job_login(&self, template: &Spec) -> Option<String> {
+        let stack = template.stack()?;
         let found = self.logins(stack).await.inspect_err(|error| {
             tracing::debug!(
                 stack,
@@ -70,7 +67,7 @@ impl Deploys {
         plan: &mut StackPlan,
     ) -> Result<(), DeployError> {
         let (mut logins, after) = self.logins(&stack.name).await?;
-        let mut users: BTreeMap<String, Vec<&Value>> = BTreeMap::new();
+        let mut users: BTreeMap<String, Vec<&Spec>> = BTreeMap::new();
         for spec in stack.services.values() {
             users.entry(repository_of(spec)).or_default().push(spec);
             plan.want_login
@@ -80,7 +77,7 @@ impl Deploys {
             .values()
             .map(|specs| self.judge(specs, options, &logins, present));
         let answers = join_all(answers).await;
-        let deployed = || present.services.iter().map(spec_of);
+        let deployed = || present.services.iter().map(Service::spec);
         let mut accepted_hosts = BTreeSet::new();
         for ((repository, specs), answer) in users.iter().zip(answers) {
             let (Some((offered, access)), Some(first)) = (answer, specs.first()) else {
@@ -125,7 +122,7 @@ impl Deploys {
     /// Returns the login that the deploy offers for the repository of these services, and whether it is accepted.
     async fn judge(
         &self,
-        specs: &[&Value],
+        specs: &[&Spec],
         options: &StackOptions,
         logins: &Logins,
         present: &Observation,
@@ -134,19 +131,18 @@ impl Deploys {
         let offered = options.login(first)?;
         let has_new_image = specs.iter().any(|spec| {
             let deployed = present.service(&name(spec));
-            deployed.is_none_or(|service| original_of(spec_of(service)) != original_of(spec))
+            deployed.is_none_or(|service| service.spec().original_image() != spec.original_image())
         });
         let is_looked_up = options.command != Command::Up
             || specs
                 .iter()
                 .any(|spec| options.context.pull.contains(&name(spec)));
-        let ask = |login| Box::pin(self.engine.access_soon(SpecView(first).image(), login));
+        let ask = |login| Box::pin(self.engine.access_soon(first.image(), login));
         let mut offer = Offer::of(offered, logins.get(first), has_new_image, is_looked_up);
         if options.context.inherited_logins.contains(&offered.into()) {
             offer = offer.when_inherited(specs.iter().all(|spec| {
                 let deployed = present.service(&name(spec));
-                deployed
-                    .is_some_and(|service| repository_of(spec_of(service)) == repository_of(spec))
+                deployed.is_some_and(|service| repository_of(service.spec()) == repository_of(spec))
             }));
         }
         let access = match offer {
@@ -200,8 +196,8 @@ impl Deploys {
     }
 }
 
-fn name(spec: &Value) -> String {
-    SpecView(spec).name().to_owned()
+fn name(spec: &Spec) -> String {
+    spec.name().to_owned()
 }
 
 /// A deploy has given its logins only to the services that it has written.
@@ -216,7 +212,7 @@ fn add_deploy(logins: &mut Logins, deploy: &Deploy, Content { stack, options }: 
             .iter()
             .any(|change| change.service == *service);
         if let Some(login) = options.login(spec)
-            && (is_written || is_template(spec))
+            && (is_written || spec.is_job_template())
         {
             logins.set(&repository_of(spec), login, stack.services.values());
             if deploy.progress == Progress::Done {
@@ -236,7 +232,7 @@ fn plan_refreshes(
     let outdated = std::mem::take(&mut logins.outdated);
     let mut refreshed = Vec::new();
     for service in &present.services {
-        let name = name(spec_of(service));
+        let name = name(service.spec());
         let refresh = Refresh::of(service, &present.tasks);
         if refresh == Refresh::Needless {
             continue;

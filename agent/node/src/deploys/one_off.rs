@@ -4,9 +4,9 @@ use std::collections::BTreeSet;
 
 use swarmer_plan::operations::start_check::{self, StartRisk};
 use swarmer_plan::risks;
+use swarmer_plan::spec::Service;
 use swarmer_plan::spec::one_off::is_run;
 use swarmer_plan::spec::stack::Stack;
-use swarmer_plan::spec::views::{SpecView, spec_of};
 use swarmer_plan::stacks::observation::Observation;
 use swarmer_plan::stacks::stack_changes::{StackPlan, StackProblem};
 
@@ -51,7 +51,7 @@ impl Deploys {
         plan: &mut StackPlan,
     ) -> Result<(), DeployError> {
         for (name, spec) in &stack.services {
-            let before = present.service(name).map(spec_of);
+            let before = present.service(name).map(Service::spec);
             let Some(before) = before.filter(|before| start_check::starts(before, spec)) else {
                 continue;
             };
@@ -60,14 +60,13 @@ impl Deploys {
                 .iter_mut()
                 .find(|service| service.name == *name);
             if let Some(planned) = planned
-                && SpecView(spec).is_global()
+                && spec.is_global()
             {
                 "The service was stopped, and starts again.".clone_into(&mut planned.how);
             }
             let mut writers = self.engine.running_writers(spec).await?;
             // Services that share a volume do so because their files say it.
-            writers
-                .retain(|other| SpecView(other).name() == *name || is_run(SpecView(other).name()));
+            writers.retain(|other| other.name() == *name || is_run(other.name()));
             let start = start_check::start_command(before);
             let refusal = |code: &str, what: String, remedy: &str| {
                 let what = format!("{what} {remedy}, or accept the risk with `{start}`.");

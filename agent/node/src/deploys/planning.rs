@@ -11,8 +11,8 @@ use swarmer_plan::deploys::verdict::verdict_of;
 use swarmer_plan::deploys::{finished, migrations};
 use swarmer_plan::operations::start_check::keep_missing_data_labels;
 use swarmer_plan::policy::{limit_route_tags, limit_service_names};
+use swarmer_plan::spec::Service;
 use swarmer_plan::spec::stack::Stack;
-use swarmer_plan::spec::views::{ServiceView, spec_of};
 use swarmer_plan::stacks::host_ports::closed_ports;
 use swarmer_plan::stacks::observation::Observation;
 use swarmer_plan::stacks::retired_jobs;
@@ -76,7 +76,7 @@ impl Deploys {
             .services
             .iter()
             .filter(|_| options.context.back.is_none());
-        options.context.unedited = record.unedited(present.map(spec_of));
+        options.context.unedited = record.unedited(present.map(Service::spec));
         options.context.earlier_images = EarlierImages::of(&history, &record.last_images);
         options.context.kept_images = self.kept_images(&stack.name);
         let mut plan = self.engine.plan_stack(stack, options).await?;
@@ -167,7 +167,7 @@ impl Deploys {
             if let Some(running) = present.service(&service.name)
                 && forced.contains(&service.name)
             {
-                let count = ServiceView(running).spec().force_update();
+                let count = running.spec().force_update();
                 options.retries.insert(service.name.clone(), count + 1);
                 service.retry();
             }

@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 
 use futures_util::future::{BoxFuture, join_all};
-use serde_json::Value;
 use swarmer_cluster::peers::inventory;
 use swarmer_cluster::store::Store;
 use swarmer_core::state::{RecordError, State};
@@ -16,7 +15,7 @@ use swarmer_plan::membership::returning::is_overdue;
 use swarmer_plan::operations::change_check::ServiceChange;
 use swarmer_plan::operations::maintainers::refusal_to_maintain;
 use swarmer_plan::policy::{Cluster, ImageCheck, Kind, OWNERS, Object, Owners, Policy, Resource};
-use swarmer_plan::spec::views::SpecView;
+use swarmer_plan::spec::Spec;
 use swarmer_plan::stacks::stack_changes::{StackPlan, StackProblem};
 use swarmer_plan::volumes::VOLUMES;
 
@@ -58,7 +57,7 @@ impl Deploys {
             let checked = policy.check(&mut content.stack, &content.options.skipped);
             content.options.context.admission = checked.map_err(DeployError::Refused)?;
             let protected = policy.protected_services();
-            let protected = protected.map(|spec| SpecView(spec).name().to_owned());
+            let protected = protected.map(|spec| spec.name().to_owned());
             content.options.context.protected = protected.collect();
             let (plan, is_settled) = self.plan(content).await?;
             policy
@@ -92,12 +91,12 @@ impl Deploys {
     /// Why a maintainer of its stack may not make this change to the service with this specification.
     pub async fn refusal_to_maintain(
         &self,
-        spec: &Value,
+        spec: &Spec,
         change: &ServiceChange,
     ) -> Result<Option<String>, DeployError> {
         let cluster = survey_swarm(&self.store, &self.engine).await?;
         let policy = Policy::new(stack_of(spec).unwrap_or_default(), &cluster);
-        Ok(refusal_to_maintain(&policy, SpecView(spec).name(), change))
+        Ok(refusal_to_maintain(&policy, spec.name(), change))
     }
 
     /// Why the stack's deployer may not inspect this image.
@@ -114,7 +113,7 @@ impl Deploys {
     pub async fn record_owners(
         &self,
         content: &Content,
-        present: &BTreeMap<String, Value>,
+        present: &BTreeMap<String, Spec>,
     ) -> Result<(), DeployError> {
         let Content { stack, options } = content;
         let edit = |owners: &mut Owners| {
@@ -149,7 +148,7 @@ impl Deploys {
         let mut lookups = Vec::new();
         let kept = self.kept_images(&stack.name);
         for (name, spec) in &stack.services {
-            let image = SpecView(spec).image();
+            let image = spec.image();
             let check = policy
                 .image_check(name, image)
                 .filter(|_| !options.context.unbuilt.contains(name));
@@ -200,8 +199,8 @@ pub async fn protected_images(
     let mut found = engine.privileged_images().await?;
     let cluster = survey(store, engine).await?;
     for spec in Policy::new(stack, &cluster).protected_services() {
-        for image in SpecView(spec).images() {
-            found.push((SpecView(spec).name().to_owned(), image.to_owned()));
+        for image in spec.images() {
+            found.push((spec.name().to_owned(), image.to_owned()));
         }
     }
     Ok(found)

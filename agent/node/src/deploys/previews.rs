@@ -10,7 +10,6 @@ use swarmer_plan::deploys::variable_history::VARIABLE_HISTORY;
 use swarmer_plan::deploys::variables::{VARIABLES, is_new_stack};
 use swarmer_plan::policy::{OWNERS, Policy};
 use swarmer_plan::registry::{PREFIX, UPLOADED_BLOBS};
-use swarmer_plan::spec::views::SpecView;
 use swarmer_runtime::task::clock;
 
 use super::policy::{survey, survey_swarm};
@@ -93,12 +92,7 @@ impl Deploys {
         let policy = Policy::new(stack, &cluster);
         let refusals: Vec<String> = policy
             .protected_services()
-            .map(|spec| {
-                format!(
-                    "only an operator may remove service {}",
-                    SpecView(spec).name()
-                )
-            })
+            .map(|spec| format!("only an operator may remove service {}", spec.name()))
             .collect();
         if refusals.is_empty() {
             Ok(())

@@ -2,15 +2,13 @@
 
 use std::collections::BTreeMap;
 
-use serde_json::Value;
 use swarmer_core::state::State;
 use swarmer_plan::deploys::inputs::ProjectInputs;
 use swarmer_plan::deploys::project::{Command, PROJECTS, ProjectRecord, own_volumes};
 use swarmer_plan::deploys::verdict::{Verdict, verdict_of};
 use swarmer_plan::deploys::{Deploy, Progress};
-use swarmer_plan::spec::image_copy::name_original;
 use swarmer_plan::spec::stack::Stack;
-use swarmer_plan::spec::views::{SpecView, into_spec, spec_mut};
+use swarmer_plan::spec::{Service, Spec};
 use swarmer_plan::stacks::observation::Observation;
 use swarmer_plan::stacks::rollback::volumes;
 use swarmer_plan::stacks::stack_changes::StackPlan;
@@ -22,7 +20,7 @@ use super::{Content, DeployError, Deploys};
 /// A stack as it is in the Swarm now.
 pub struct PresentStack {
     /// The specifications of its services, by name.
-    pub services: BTreeMap<String, Value>,
+    pub services: BTreeMap<String, Spec>,
     /// `None`: the stack does not exist, so either command may deploy it.
     pub command: Option<Command>,
 }
@@ -32,12 +30,11 @@ impl Deploys {
         self.store.linearize().await?;
         let services = self.engine.observe_stack(stack).await?.services.into_iter();
         let specs = services.map(|mut service| {
-            name_original(spec_mut(&mut service));
-            into_spec(service)
+            service.spec_mut().name_original_image();
+            service.into_spec()
         });
-        let services: BTreeMap<String, Value> = specs
-            .map(|spec| (SpecView(&spec).name().to_owned(), spec))
-            .collect();
+        let services: BTreeMap<String, Spec> =
+            specs.map(|spec| (spec.name().to_owned(), spec)).collect();
         let (history, _) = self.history(stack)?;
         let newest = history.deploys.last().filter(|_| history.removed.is_none());
         let exists = !services.is_empty()
@@ -74,7 +71,7 @@ impl Deploys {
     pub async fn remember(
         &self,
         stack: &str,
-        services: &BTreeMap<String, Value>,
+        services: &BTreeMap<String, Spec>,
     ) -> Result<(), DeployError> {
         self.change_project(stack, |record| add_volumes(record, stack, services))
             .await
@@ -114,7 +111,7 @@ impl Deploys {
     }
 
     /// The services of all stacks, as Docker lists them.
-    pub async fn all_services(&self) -> Result<Vec<Value>, DeployError> {
+    pub async fn all_services(&self) -> Result<Vec<Service>, DeployError> {
         Ok(self
             .engine
             .list_services(crate::docker::Filter::ALL)
@@ -245,7 +242,7 @@ pub(crate) fn other_declarer(state: &State, stack: &str, volume: &str) -> Option
 }
 
 /// Adds the volumes of these services to the record, and drops those that they mount as external ones.
-fn add_volumes(record: &mut ProjectRecord, stack: &str, services: &BTreeMap<String, Value>) {
+fn add_volumes(record: &mut ProjectRecord, stack: &str, services: &BTreeMap<String, Spec>) {
     for volume in services.values().flat_map(volumes) {
         record.volumes.remove(volume);
     }

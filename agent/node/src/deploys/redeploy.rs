@@ -2,7 +2,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use serde_json::Value;
 use swarmer_compose::variable_changes::{Applied, Change, differing_keys, users_of};
 use swarmer_plan::deploys::Progress;
 use swarmer_plan::deploys::finished::is_finished;
@@ -13,6 +12,7 @@ use swarmer_plan::deploys::variables::{
 };
 use swarmer_plan::deploys::verdict::Verdict;
 use swarmer_plan::policy::Policy;
+use swarmer_plan::spec::Spec;
 use swarmer_plan::spec::stack::Stack;
 use swarmer_plan::stacks::rollback::as_today;
 use swarmer_plan::stacks::stack_changes::StackProblem;
@@ -70,11 +70,7 @@ impl RunningStack {
     }
 
     /// Warns of the values in the Swarm that no deploy has written, and that `stack` replaces.
-    fn docker_changes(
-        &self,
-        stack: &Stack,
-        present: &BTreeMap<String, Value>,
-    ) -> Vec<StackProblem> {
+    fn docker_changes(&self, stack: &Stack, present: &BTreeMap<String, Spec>) -> Vec<StackProblem> {
         let mut warnings = Vec::new();
         for (name, spec) in present {
             let Some(wanted) = stack.services.get(name) else {

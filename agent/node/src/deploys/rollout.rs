@@ -6,15 +6,14 @@ use std::time::{Duration, Instant};
 
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
-use serde_json::Value;
 use swarmer_core::model::{NewEvent, Requester, Subject, duration};
 use swarmer_plan::deploys::executors::Executors;
 use swarmer_plan::deploys::rollout::{Failure, Goal, Rollout, RolloutStep, Time};
 use swarmer_plan::deploys::sites::SitesStep;
 use swarmer_plan::deploys::verdict::Verdict;
 use swarmer_plan::deploys::{Deploy, Progress, finished, migrations};
+use swarmer_plan::spec::Service;
 use swarmer_plan::spec::task::TaskState;
-use swarmer_plan::spec::views::ServiceView;
 use swarmer_plan::stacks::masking::mask_texts;
 use swarmer_plan::stacks::observation::Observation;
 use swarmer_plan::stacks::stack_changes::Act;
@@ -209,7 +208,7 @@ impl Deploys {
             RolloutStep::Finish(service)
                 if exits::was_stopped(&self.store, &observation, &service).await =>
             {
-                rollout.interrupted(ServiceView(&service).name());
+                rollout.interrupted(service.name());
             }
             RolloutStep::Finish(service) => self.finish(deploy, &observation, &service).await?,
             RolloutStep::Resume(service, forced) => {
@@ -344,11 +343,11 @@ impl Deploys {
         &self,
         deploy: &Deploy,
         observation: &Observation,
-        service: &Value,
+        service: &Service,
     ) -> Result<(), DeployError> {
         if self.finish_command(observation, service).await? {
             tracing::info!(
-                service = ServiceView(service).name(),
+                service = service.name(),
                 deploy = deploy.number,
                 "marked a service as finished, because it has exited"
             );
@@ -361,7 +360,7 @@ impl Deploys {
         }
         let warnings = [format!(
             "{} has exited with code 0, so it counts as finished and is not restarted. If it must keep running, give it `restart: always`",
-            ServiceView(service).name()
+            service.name()
         )];
         self.change_verdict(deploy, |verdict| verdict.add_warnings(&warnings))
             .await

@@ -10,6 +10,7 @@ use swarmer_plan::image_copies::Copies;
 use swarmer_plan::proxy::Setting;
 use swarmer_plan::spec::stack::Stack;
 use swarmer_plan::spec::views::MountView;
+use swarmer_plan::spec::{Node, Spec};
 use swarmer_plan::stacks::agent_ports::UsedPorts;
 use swarmer_plan::stacks::masking;
 use swarmer_plan::stacks::objects::{
@@ -136,7 +137,7 @@ async fn changed_volumes(
 pub(super) async fn missing_volumes(
     server: &Server<'_>,
     stack: &Stack,
-    present: &BTreeMap<String, Value>,
+    present: &BTreeMap<String, Spec>,
 ) -> Result<Vec<StackProblem>, DeployError> {
     let store = &server.deploys.store;
     let (pinned, _) = VOLUMES.read_or_default(&store.state())?;
@@ -184,7 +185,7 @@ fn port_conflicts(
     server: &Server<'_>,
     stack: &Stack,
     plan: &StackPlan,
-    nodes: &Value,
+    nodes: &[Node],
     swarm: &Value,
     inventories: &BTreeMap<NodeId, Inventory>,
 ) -> Vec<StackProblem> {

@@ -4,13 +4,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use serde_json::Value;
 use swarmer_core::model::duration;
 use swarmer_plan::deploys::Deploy;
 use swarmer_plan::deploys::sites::{Evidence, SitesStep};
 use swarmer_plan::deploys::verdict::{Verdict, verdict_of};
 use swarmer_plan::proxy::{Preflight, Response, Route, Unreachable};
-use swarmer_plan::spec::views::{SpecView, spec_of};
+use swarmer_plan::spec::{Service, Spec};
 use swarmer_plan::stacks::observation::Observation;
 use swarmer_runtime::task::clock;
 
@@ -90,11 +89,10 @@ impl Deploys {
         content: &Content,
         observation: &Observation,
     ) -> Result<Vec<Route>, DeployError> {
-        let specs = observation.services.iter().map(spec_of);
-        let specs = specs.map(|spec| (SpecView(spec).name().to_owned(), spec.clone()));
-        let mut specs: BTreeMap<String, Value> = specs.collect();
-        specs
-            .retain(|name, spec| content.has_service(name) && SpecView(spec).replicas() != Some(0));
+        let specs = observation.services.iter().map(Service::spec);
+        let specs = specs.map(|spec| (spec.name().to_owned(), spec.clone()));
+        let mut specs: BTreeMap<String, Spec> = specs.collect();
+        specs.retain(|name, spec| content.has_service(name) && spec.replicas() != Some(0));
         let state = self.store.state();
         let present = swarmer_plan::swarm::services(&state)?;
         let setting = proxy::setting(&state)?;

@@ -2,13 +2,12 @@
 
 use serde_json::json;
 use swarmer_api::swarm::{NodeTask, SwarmNode};
-use swarmer_plan::spec::grace::is_stopped_by_swarm;
 use swarmer_plan::spec::image::ImageRef;
 use swarmer_plan::spec::image_copy::original;
 use swarmer_plan::spec::json::entries;
-use swarmer_plan::spec::node::NodeView;
-use swarmer_plan::spec::task::{TaskState, TaskView};
-use swarmer_plan::spec::views::{NodeSpecView, ServiceView};
+use swarmer_plan::spec::task::TaskState;
+use swarmer_plan::spec::views::NodeSpecView;
+use swarmer_plan::spec::{Node, Task};
 use swarmer_plan::swarm::Availability;
 use swarmer_plan::swarm::node_settings::NodeSettings;
 use swarmer_runtime::http_client::escape_path;
@@ -22,19 +21,18 @@ impl LocalEngine {
     /// `name`: its id, or its host name if no other node has it.
     pub async fn swarm_node(&self, name: &str) -> Result<SwarmNode, EngineError> {
         let path = format!("/nodes/{}", escape_path(name));
-        let node = self.get("node inspect", &path).await?;
-        let node = NodeView(&node);
+        let node = Node(self.get("node inspect", &path).await?);
         let filter = Filter::nodes(&[node.id()]);
         let mut tasks = self.list_tasks(filter).await?;
         let has_slow_stop = !node.is_down()
-            && tasks.iter().map(TaskView::of).any(|task| {
-                task.state().is_started() && is_stopped_by_swarm(task.json, node.is_drained())
+            && tasks.iter().any(|task| {
+                task.state().is_started() && task.is_stopped_by_swarm(node.is_drained())
             });
-        tasks.retain(|task| TaskView::of(task).desired_state() == TaskState::Running);
+        tasks.retain(|task| task.desired_state() == TaskState::Running);
         let services = self.list_services(Filter::ALL).await?;
 
-        let task = |task: TaskView| {
-            let service = ServiceView(services.iter().find(|service| task.belongs_to(service))?);
+        let task = |task: &Task| {
+            let service = services.iter().find(|service| task.belongs_to(service))?;
             let image = original(task.container().image());
             Some(NodeTask {
                 service: service.name().to_owned(),
@@ -43,7 +41,7 @@ impl LocalEngine {
                 global: service.spec().is_global(),
             })
         };
-        let mut tasks: Vec<NodeTask> = tasks.iter().map(TaskView::of).filter_map(task).collect();
+        let mut tasks: Vec<NodeTask> = tasks.iter().filter_map(task).collect();
         tasks.sort_by(|left, other| left.service.cmp(&other.service));
         Ok(SwarmNode {
             availability: node.availability_name().to_owned(),
@@ -85,7 +83,7 @@ impl LocalEngine {
         to: Availability,
     ) -> Result<bool, EngineError> {
         self.edit_node(id, |node, spec| {
-            if !NodeView(node).has_availability(from) {
+            if !node.has_availability(from) {
                 return Ok(Edit::Skip);
             }
             NodeSpecView::set_availability(spec, to.name());

@@ -4,10 +4,9 @@
 //! of that specification would leave the previous release running, so every edit first makes the second update.
 
 use serde_json::Value;
-use swarmer_plan::spec::node::NodeView;
-use swarmer_plan::spec::replicas::{PASSING, is_half_way};
-use swarmer_plan::spec::slow_stop::{Writers, awaited, differ_in_tasks};
-use swarmer_plan::spec::views::{ServiceView, SpecView, spec_of};
+use swarmer_plan::spec::replicas::PASSING;
+use swarmer_plan::spec::slow_stop::{Writers, awaited};
+use swarmer_plan::spec::{Node, Service, Spec};
 use swarmer_runtime::http_client::escape_path;
 
 use super::error::EngineError;
@@ -30,11 +29,11 @@ impl LocalEngine {
     pub async fn edit_service(
         &self,
         name: &str,
-        edit: impl Fn(&Value, &mut Value) -> Result<Edit, EngineError>,
+        edit: impl Fn(&Service, &mut Spec) -> Result<Edit, EngineError>,
     ) -> Result<bool, EngineError> {
         in_sequence(|| async {
             let found = self.editable_service(name).await?;
-            let mut spec = spec_of(&found).clone();
+            let mut spec = found.spec().clone();
             match edit(&found, &mut spec)? {
                 Edit::Write => self.update_spec(&found, &spec).await.map(|()| true),
                 Edit::Skip => Ok(false),
@@ -47,12 +46,12 @@ impl LocalEngine {
     pub async fn edit_node(
         &self,
         id: &str,
-        edit: impl Fn(&Value, &mut Value) -> Result<Edit, EngineError>,
+        edit: impl Fn(&Node, &mut Value) -> Result<Edit, EngineError>,
     ) -> Result<bool, EngineError> {
         let path = format!("/nodes/{}", escape_path(id));
         in_sequence(|| async {
-            let found = self.get("node inspect", &path).await?;
-            let mut spec = spec_of(&found).clone();
+            let found = Node(self.get("node inspect", &path).await?);
+            let mut spec = found["Spec"].clone();
             match edit(&found, &mut spec)? {
                 Edit::Write => self.update_node(&found, &spec).await.map(|()| true),
                 Edit::Skip => Ok(false),
@@ -65,27 +64,27 @@ impl LocalEngine {
     /// failover update raises the version, so Docker refuses a decision about a half-way service as outdated.
     pub(crate) async fn update_listed(
         &self,
-        listed: &Value,
-        spec: &Value,
+        listed: &Service,
+        spec: &Spec,
     ) -> Result<(), EngineError> {
-        self.editable_service(ServiceView(listed).id()).await?;
+        self.editable_service(listed.id()).await?;
         self.update_spec(listed, spec).await
     }
 
     pub(super) async fn roll_back(&self, name: &str, writers: &Writers) -> Result<(), EngineError> {
         in_sequence(|| async {
             let found = self.editable_service(name).await?;
-            let mut previous = ServiceView(&found).previous_spec().0.clone();
+            let mut previous = found.previous_spec().clone();
             if previous.is_object() {
-                let replaces_tasks = differ_in_tasks(&previous, spec_of(&found));
+                let replaces_tasks = previous.differs_in_tasks(found.spec());
                 writers.protect(&found, &mut previous, replaces_tasks);
             }
             // Docker's own rollback can neither add the constraint, nor leave out that of an earlier wait.
-            if [&previous, ServiceView(&found).previous_spec().0]
+            if [&previous, found.previous_spec()]
                 .iter()
-                .any(|spec| awaited(SpecView(spec).template().0).is_some())
+                .any(|spec| awaited(spec.template().0).is_some())
             {
-                SpecView::remove_label(&mut previous, PASSING);
+                previous.remove_label(PASSING);
                 return self
                     .post(
                         "service rollback",
@@ -95,17 +94,17 @@ impl LocalEngine {
                     .await;
             }
             let path = update_path(&found, "&rollback=previous");
-            self.post("service rollback", &path, spec_of(&found)).await
+            self.post("service rollback", &path, found.spec()).await
         })
         .await
         .map(drop)
     }
 
     /// Reads a service, after finishing its half-done failover update if it has one.
-    pub(crate) async fn editable_service(&self, name: &str) -> Result<Value, EngineError> {
+    pub(crate) async fn editable_service(&self, name: &str) -> Result<Service, EngineError> {
         for _ in 0..super::failover::TRIES {
             let found = self.inspect_service(name).await?;
-            if !is_half_way(&found) {
+            if !found.is_half_way() {
                 return Ok(found);
             }
             self.finish_half_way(&found).await?;
@@ -118,15 +117,19 @@ impl LocalEngine {
     }
 
     /// `found` must come from [`Self::editable_service`]. Docker refuses if the service has changed since.
-    pub(super) async fn update_spec(&self, found: &Value, spec: &Value) -> Result<(), EngineError> {
+    pub(super) async fn update_spec(
+        &self,
+        found: &Service,
+        spec: &Spec,
+    ) -> Result<(), EngineError> {
         let path = update_path(found, "");
         self.post("service update", &path, spec).await.map(drop)
     }
 
     /// `node`: as the engine has it. If it has changed since, the update is refused.
-    pub(super) async fn update_node(&self, node: &Value, spec: &Value) -> Result<(), EngineError> {
-        let id = NodeView(node).id();
-        let version = NodeView(node).version();
+    pub(super) async fn update_node(&self, node: &Node, spec: &Value) -> Result<(), EngineError> {
+        let id = node.id();
+        let version = node.version();
         let path = format!("/nodes/{id}/update?version={version}");
         self.post("node update", &path, spec).await.map(drop)
     }

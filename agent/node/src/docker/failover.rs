@@ -8,9 +8,9 @@ use std::time::Duration;
 
 use serde_json::Value;
 use swarmer_plan::spec::json::unix_millis;
-use swarmer_plan::spec::replicas::{PASSING, Replicas, TEMPORARY_REPLICAS, is_half_way};
-use swarmer_plan::spec::task::TaskView;
-use swarmer_plan::spec::views::{ListedContainerView, PortView, ServiceView, SpecView, spec_of};
+use swarmer_plan::spec::replicas::{PASSING, Replicas, TEMPORARY_REPLICAS};
+use swarmer_plan::spec::views::{ListedContainerView, PortView};
+use swarmer_plan::spec::{Service, Spec};
 use swarmer_plan::swarm::{
     FailoverReason, ReplicatedService, TemporaryReplicas, WantedTask, task_volumes_fact,
 };
@@ -46,7 +46,7 @@ impl LocalEngine {
             .map(|service| (&*service.id, service))
             .collect();
         let tasks = tasks.iter().map(|task| {
-            let service = by_id.get(TaskView::of(task).service_id()).copied();
+            let service = by_id.get(task.service_id()).copied();
             WantedTask::read(task, service, is_old(&task["CreatedAt"]))
         });
         Ok(tasks.collect())
@@ -76,19 +76,19 @@ impl LocalEngine {
         let Some(found) = self.inspect_raw(&change.service).await? else {
             return Ok(false);
         };
-        let scaled = |spec: &Value| with_replicas(spec, change.replicas);
+        let scaled = |spec: &Spec| with_replicas(spec, change.replicas);
         if change.reason == FailoverReason::HalfWay {
-            let passing = ServiceView(&found).label(PASSING);
+            let passing = found.label(PASSING);
             return self.complete(&change.service, passing, scaled).await;
         }
-        if ServiceView(&found).version() != change.version {
+        if found.version() != change.version {
             return Ok(false);
         }
         let Some(before) = version_before(&found, change.replicas) else {
-            return self.write_over(&found, "", &scaled(spec_of(&found))).await;
+            return self.write_over(&found, "", &scaled(found.spec())).await;
         };
         let written = self.write_over(&found, PREVIOUS_LOGIN, &before).await?;
-        let passing = SpecView(&before).label(PASSING);
+        let passing = before.label(PASSING);
         Ok(written && self.complete(&change.service, passing, scaled).await?)
     }
 
@@ -97,14 +97,14 @@ impl LocalEngine {
         &self,
         service: &str,
         passing: &str,
-        changed: impl Fn(&Value) -> Value,
+        changed: impl Fn(&Spec) -> Spec,
     ) -> Result<bool, EngineError> {
         for _ in 0..TRIES {
             let found = self.inspect_raw(service).await?.unwrap_or_default();
-            if !is_half_way(&found) || ServiceView(&found).label(PASSING) != passing {
+            if !found.is_half_way() || found.label(PASSING) != passing {
                 break;
             }
-            let wanted = changed(ServiceView(&found).previous_spec().0);
+            let wanted = changed(found.previous_spec());
             if self.write_over(&found, PREVIOUS_LOGIN, &wanted).await? {
                 return Ok(true);
             }
@@ -115,10 +115,10 @@ impl LocalEngine {
 
     /// Tries the second update on behalf of a failover. The first update has recorded the replicas that stay, and
     /// the failover's next round adds any others.
-    pub(super) async fn finish_half_way(&self, found: &Value) -> Result<bool, EngineError> {
-        let wanted = match Replicas::of_spec(spec_of(found)) {
-            Some(replicas) => with_replicas(ServiceView(found).previous_spec().0, replicas),
-            None => ServiceView(found).previous_spec().0.clone(),
+    pub(super) async fn finish_half_way(&self, found: &Service) -> Result<bool, EngineError> {
+        let wanted = match Replicas::of_spec(found.spec()) {
+            Some(replicas) => with_replicas(found.previous_spec(), replicas),
+            None => found.previous_spec().clone(),
         };
         self.write_over(found, PREVIOUS_LOGIN, &wanted).await
     }
@@ -126,9 +126,9 @@ impl LocalEngine {
     /// Returns `false` if the service no longer has the version of `found`.
     pub(super) async fn write_over(
         &self,
-        found: &Value,
+        found: &Service,
         query: &str,
-        spec: &Value,
+        spec: &Spec,
     ) -> Result<bool, EngineError> {
         match self.post(ACT, &update_path(found, query), spec).await {
             Err(error) if error.is_outdated() => Ok(false),
@@ -137,7 +137,7 @@ impl LocalEngine {
     }
 
     /// `None`: the service was removed.
-    async fn inspect_raw(&self, id: &str) -> Result<Option<Value>, EngineError> {
+    async fn inspect_raw(&self, id: &str) -> Result<Option<Service>, EngineError> {
         EngineError::optional(self.inspect_service(id).await)
     }
 }
@@ -147,8 +147,8 @@ impl LocalEngine {
 pub(super) struct ReplicatedServices(Vec<(ReplicatedService, Value)>);
 
 impl ReplicatedServices {
-    pub(super) fn read(services: &[Value]) -> Self {
-        let read = |service: &Value| {
+    pub(super) fn read(services: &[Service]) -> Self {
+        let read = |service: &Service| {
             let read = ReplicatedService::read(service, false)?;
             Some((read, service["UpdatedAt"].clone()))
         };
@@ -172,26 +172,26 @@ pub(super) fn is_old(timestamp: &Value) -> bool {
     at > 0 && Duration::from_millis(clock::unix_millis().saturating_sub(at)) > ACTS_WITHIN
 }
 
-fn set(spec: &mut Value, replicas: Replicas) {
-    SpecView::set_replicas(spec, replicas.all());
+fn set(spec: &mut Spec, replicas: Replicas) {
+    spec.set_replicas(replicas.all());
     if replicas.stand_ins > 0 {
-        SpecView::set_label(spec, TEMPORARY_REPLICAS, replicas.label());
+        spec.set_label(TEMPORARY_REPLICAS, replicas.label());
     } else {
-        SpecView::remove_label(spec, TEMPORARY_REPLICAS);
+        spec.remove_label(TEMPORARY_REPLICAS);
     }
 }
 
-fn with_replicas(spec: &Value, replicas: Replicas) -> Value {
+fn with_replicas(spec: &Spec, replicas: Replicas) -> Spec {
     let mut spec = spec.clone();
     set(&mut spec, replicas);
     // A rollback leaves this label behind.
-    SpecView::remove_label(&mut spec, PASSING);
+    spec.remove_label(PASSING);
     spec
 }
 
 /// Removes the temporary replicas from a specification, which leaves what the operator has asked for.
-pub(super) fn as_asked(spec: &mut Value) {
-    if SpecView(spec).has_label(TEMPORARY_REPLICAS)
+pub(super) fn as_asked(spec: &mut Spec) {
+    if spec.has_label(TEMPORARY_REPLICAS)
         && let Some(replicas) = Replicas::of_spec(spec)
     {
         set(spec, Replicas::read(replicas.asked, None));
@@ -200,17 +200,17 @@ pub(super) fn as_asked(spec: &mut Value) {
 
 /// The previous specification, changed so that the service can pass through it without harm: new tasks come
 /// first, and are gone before they start. `None`: there is none, or passing through it would close a port.
-fn version_before(found: &Value, wanted: Replicas) -> Option<Value> {
-    let now = ServiceView(found).spec();
-    let mut before = ServiceView(found).previous_spec().0.clone();
-    let is_other = before.is_object() && SpecView(&before).template() != now.template();
+fn version_before(found: &Service, wanted: Replicas) -> Option<Spec> {
+    let now = found.spec();
+    let mut before = found.previous_spec().clone();
+    let is_other = before.is_object() && before.template() != now.template();
     let on_host = now.ports().any(PortView::is_host_mode);
-    if !is_other || SpecView(&before).endpoint() != now.endpoint() || on_host {
+    if !is_other || before.endpoint() != now.endpoint() || on_host {
         return None;
     }
     // No task of the previous version is added, and no replica that stays is removed.
     let stand_ins = Replicas::of_service(found)?.stand_ins.min(wanted.stand_ins);
-    SpecView::set_mode(&mut before, now.mode().clone());
+    before.set_mode(now.mode().clone());
     set(
         &mut before,
         Replicas {
@@ -218,9 +218,9 @@ fn version_before(found: &Value, wanted: Replicas) -> Option<Value> {
             ..wanted
         },
     );
-    SpecView::set_update_order(&mut before, "start-first");
-    let version = ServiceView(found).version();
-    SpecView::set_label(&mut before, PASSING, version.to_string());
+    before.set_update_order("start-first");
+    let version = found.version();
+    before.set_label(PASSING, version.to_string());
     Some(before)
 }
 
@@ -234,17 +234,19 @@ mod tests {
     use super::*;
     use crate::docker::test_engine;
 
-    fn spec(image: &str, port: u16) -> Value {
-        json!({
+    fn spec(image: &str, port: u16) -> Spec {
+        Spec(json!({
             "Labels": { TEMPORARY_REPLICAS: "2+1" },
             "Mode": { "Replicated": { "Replicas": 3 } },
             "TaskTemplate": { "ContainerSpec": { "Image": image } },
             "EndpointSpec": { "Ports": [{ "PublishedPort": port }] },
-        })
+        }))
     }
 
-    fn service(previous: &Value) -> Value {
-        json!({ "ID": "w", "Version": { "Index": 7 }, "Spec": spec("b", 80), "PreviousSpec": previous })
+    fn service(previous: &Value) -> Service {
+        Service(
+            json!({ "ID": "w", "Version": { "Index": 7 }, "Spec": spec("b", 80), "PreviousSpec": previous }),
+        )
     }
 
     fn two_and(stand_ins: u64) -> Replicas {
@@ -262,7 +264,7 @@ mod tests {
             assert_eq!(before["Labels"][PASSING], "7");
             assert_eq!(Replicas::of_spec(&before), Some(two_and(meanwhile)));
         }
-        for other in [spec("b", 80), spec("a", 81), Value::Null] {
+        for other in [spec("b", 80), spec("a", 81), Spec::default()] {
             assert_eq!(version_before(&service(&other), two_and(0)), None);
         }
     }
@@ -286,7 +288,7 @@ mod tests {
         let updates = Arc::new(Mutex::new(0));
         let counted = Arc::clone(&updates);
         test_engine::serve(&socket, move |request| match request.uri().path() {
-            "/services/w" => (StatusCode::OK, service(&Value::Null)),
+            "/services/w" => (StatusCode::OK, service(&Value::Null).0),
             "/services/w/update" => {
                 *counted.lock().unwrap() += 1;
                 (StatusCode::OK, json!({}))

@@ -10,9 +10,10 @@ use bollard::query_parameters::{
 use futures_util::TryStreamExt as _;
 use hyper::header::HeaderValue;
 use serde_json::{Value, json};
+use swarmer_plan::spec::Spec;
 use swarmer_plan::spec::image::ImageRef;
 use swarmer_plan::spec::json::string;
-use swarmer_plan::spec::views::{InfoView, SpecView};
+use swarmer_plan::spec::views::InfoView;
 
 use super::error::EngineError;
 use super::local::LocalEngine;
@@ -42,7 +43,7 @@ impl LocalEngine {
 
     /// Why this engine cannot pull the image from its registry.
     pub(crate) async fn pull_obstacle(&self, image: &str) -> Option<String> {
-        let mut spec = json!({ "TaskTemplate": { "ContainerSpec": { "Image": image } } });
+        let mut spec = Spec::with_image(image);
         let answer = tokio::time::timeout(PROBE_TIMEOUT, self.pin_image(&mut spec, None)).await;
         answer.ok()?.map(EngineError::reason)
     }
@@ -83,11 +84,11 @@ impl LocalEngine {
             return Err("Docker needs a tag to pull a second architecture".to_owned());
         }
         // This saves a download that would be useless. The tag may still move before the pull.
-        let mut spec = json!({ "TaskTemplate": { "ContainerSpec": { "Image": tagged } } });
+        let mut spec = Spec::with_image(tagged);
         if let Some(error) = self.pin_image(&mut spec, login).await {
             return Err(error.reason());
         }
-        if !SpecView(&spec).image().ends_with(digest) {
+        if !spec.image().ends_with(digest) {
             return Err(TAG_HAS_MOVED.to_owned());
         }
         let earlier = self.inspect_image(tagged).await;

@@ -4,6 +4,7 @@ use serde_json::Value;
 
 use super::error::EngineError;
 use super::local::LocalEngine;
+use swarmer_plan::spec::{Service, Spec};
 use swarmer_runtime::http_client::escape_path;
 
 impl LocalEngine {
@@ -27,12 +28,12 @@ impl LocalEngine {
         answer.await.map(drop)
     }
 
-    pub async fn inspect_service(&self, name: &str) -> Result<Value, EngineError> {
+    pub async fn inspect_service(&self, name: &str) -> Result<Service, EngineError> {
         let path = format!("/services/{}", escape_path(name));
-        self.get("service inspect", &path).await
+        self.get("service inspect", &path).await.map(Service)
     }
 
-    pub async fn inspect_service_spec(&self, name: &str) -> Result<Value, EngineError> {
-        Ok(self.inspect_service(name).await?["Spec"].clone())
+    pub async fn inspect_service_spec(&self, name: &str) -> Result<Spec, EngineError> {
+        Ok(self.inspect_service(name).await?.into_spec())
     }
 }

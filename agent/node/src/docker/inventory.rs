@@ -31,7 +31,7 @@ impl LocalEngine {
         let containers = self
             .polled
             .containers
-            .parse(body, |body| Ok(parse_list(act, body)?.into()))?;
+            .parse(body, |body| Ok(parse_list::<Value>(act, body)?.into()))?;
         Ok(Inventory {
             volumes,
             containers,

@@ -1,9 +1,8 @@
 //! The engine calls for scheduled jobs. Only a manager can answer them.
 
-use serde_json::Value;
 use swarmer_plan::jobs::{JOB_LABEL, Observation, enable};
 use swarmer_plan::spec::job_labels::CRON_LABEL;
-use swarmer_plan::spec::views::{SpecView, spec_of};
+use swarmer_plan::spec::{Service, Spec};
 use swarmer_runtime::http_client::Request;
 
 use super::error::EngineError;
@@ -30,7 +29,7 @@ impl LocalEngine {
     }
 
     /// Creates the disabled service of a run. `login` is for the registry of its image.
-    pub async fn create_run(&self, spec: &Value, login: Option<&str>) -> Result<(), EngineError> {
+    pub async fn create_run(&self, spec: &Spec, login: Option<&str>) -> Result<(), EngineError> {
         let request = Request {
             login,
             ..Request::json("POST", "/services/create", spec)
@@ -39,14 +38,11 @@ impl LocalEngine {
     }
 
     /// Starts a run. Docker refuses this if the service has changed since it was listed.
-    pub async fn enable_run(&self, service: &Value) -> Result<(), EngineError> {
-        let mut spec = spec_of(service).clone();
+    pub async fn enable_run(&self, service: &Service) -> Result<(), EngineError> {
+        let mut spec = service.spec().clone();
         enable(&mut spec);
         self.update_listed(service, &spec).await?;
-        tracing::info!(
-            service = SpecView(&spec).name(),
-            "started a run of a scheduled job"
-        );
+        tracing::info!(service = spec.name(), "started a run of a scheduled job");
         Ok(())
     }
 }

@@ -5,8 +5,10 @@
 
 use std::collections::BTreeMap;
 
+use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 use swarmer_plan::spec::labels::STACK_LABEL;
+use swarmer_plan::spec::{Node, Service, Task};
 use swarmer_runtime::http_client::{Request, escape};
 
 use super::error::EngineError;
@@ -73,12 +75,12 @@ impl LocalEngine {
         self.get_all("container ls", &path).await
     }
 
-    pub async fn list_services(&self, filter: Filter) -> Result<Vec<Value>, EngineError> {
+    pub async fn list_services(&self, filter: Filter) -> Result<Vec<Service>, EngineError> {
         self.get_all("service ls", &filter.path("/services")).await
     }
 
     /// Includes the tasks that have ended.
-    pub async fn list_tasks(&self, filter: Filter) -> Result<Vec<Value>, EngineError> {
+    pub async fn list_tasks(&self, filter: Filter) -> Result<Vec<Task>, EngineError> {
         // Docker would ignore a key without values.
         if filter.0.values().any(Vec::is_empty) {
             return Ok(Vec::new());
@@ -87,7 +89,7 @@ impl LocalEngine {
     }
 
     /// The tasks of services from an earlier list, without those of the services that have been removed since.
-    pub(crate) async fn tasks_of_listed(&self, ids: &[&str]) -> Result<Vec<Value>, EngineError> {
+    pub(crate) async fn tasks_of_listed(&self, ids: &[&str]) -> Result<Vec<Task>, EngineError> {
         match self.list_tasks(Filter::services(ids)).await {
             Err(error) if error.is_not_found() => {}
             listed => return listed,
@@ -102,21 +104,24 @@ impl LocalEngine {
         Ok(tasks)
     }
 
-    pub async fn list_nodes(&self, filter: Filter) -> Result<Vec<Value>, EngineError> {
+    pub async fn list_nodes(&self, filter: Filter) -> Result<Vec<Node>, EngineError> {
         self.get_all("node ls", &filter.path("/nodes")).await
     }
 
-    pub(crate) async fn get_all(
+    pub(crate) async fn get_all<T: DeserializeOwned>(
         &self,
         act: &'static str,
         path: &str,
-    ) -> Result<Vec<Value>, EngineError> {
+    ) -> Result<Vec<T>, EngineError> {
         parse_list(act, &self.send(act, Request::get(path)).await?)
     }
 }
 
 /// Docker sends some empty lists as `null`.
-pub(super) fn parse_list(act: &'static str, body: &[u8]) -> Result<Vec<Value>, EngineError> {
+pub(super) fn parse_list<T: DeserializeOwned>(
+    act: &'static str,
+    body: &[u8],
+) -> Result<Vec<T>, EngineError> {
     parse(act, body).map(Option::unwrap_or_default)
 }
 
@@ -163,7 +168,7 @@ mod tests {
         });
         let engine = LocalEngine::new(&socket);
         let tasks = engine.tasks_of_listed(&["removed", "db"]).await.unwrap();
-        assert_eq!(tasks, [json!({ "ServiceID": "db" })]);
+        assert_eq!(tasks, [Task(json!({ "ServiceID": "db" }))]);
         assert!(
             engine
                 .tasks_of_listed(&["removed", "garbled"])

@@ -17,9 +17,8 @@ use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use serde_json::Value;
 use swarmer_plan::network::encryption::DEFAULT_MTU;
+use swarmer_plan::spec::Service;
 use swarmer_plan::spec::latency::{Latency, MAX_EXTRA_TIME};
-use swarmer_plan::spec::task::TaskView;
-use swarmer_plan::spec::views::ServiceView;
 use swarmer_plan::swarm::Availability::{Active, Drain, Pause};
 use swarmer_plan::swarm::{
     EngineInfo, JoinOffer, LABEL, Networks, ReplicatedService, SwarmView, TemporaryReplicas,
@@ -197,16 +196,16 @@ impl LocalEngine {
     /// All services with their task counts, as failover needs them and as JSON.
     async fn services_with_counts(
         &self,
-    ) -> Result<Arc<(ReplicatedServices, Vec<Value>)>, EngineError> {
+    ) -> Result<Arc<(ReplicatedServices, Vec<Service>)>, EngineError> {
         let act = "service ls";
         let listing = self.send(act, Request::get("/services?status=true"));
         let body = self.within(act, QUORUM_TIMEOUT, listing).await??;
         self.polled.services_with_counts.parse(body, |body| {
-            let mut services = parse_list(act, body)?;
+            let mut services: Vec<Service> = parse_list(act, body)?;
             let replicated = ReplicatedServices::read(&services);
             // Only failover reads the previous specifications, which are half of the list's size.
             for service in &mut services {
-                ServiceView::set_previous_spec(service, Value::Null);
+                service.set_previous_spec(Value::Null);
             }
             Ok((replicated, services))
         })
@@ -219,9 +218,9 @@ impl LocalEngine {
         let tasks = self.list_tasks(Filter::nodes(&ids));
         let tasks = self.within("node ps", QUORUM_TIMEOUT, tasks).await??;
         for node in &mut view.nodes {
-            let own = tasks.iter().map(TaskView::of);
+            let own = tasks.iter();
             let own = own.filter(|task| task.node_id() == node.id);
-            node.outdated_tasks = own.filter(|task| read::is_outdated(task.json)).count();
+            node.outdated_tasks = own.filter(|task| read::is_outdated(task)).count();
         }
         Ok(())
     }

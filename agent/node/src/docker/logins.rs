@@ -3,9 +3,8 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use serde_json::{Value, json};
 use swarmer_plan::deploys::logins::{Access, Logins, Refresh};
-use swarmer_plan::spec::views::{ServiceView, SpecView, spec_of};
+use swarmer_plan::spec::Spec;
 use swarmer_runtime::http_client::Request;
 
 use super::error::EngineError;
@@ -31,14 +30,14 @@ pub struct LoginPlan {
 }
 
 /// The registry of the service's image.
-pub(crate) fn registry_host(spec: &Value) -> String {
-    registry_of(SpecView(spec).image()).to_owned()
+pub(crate) fn registry_host(spec: &Spec) -> String {
+    registry_of(spec.image()).to_owned()
 }
 
 impl LocalEngine {
     /// Whether the image's registry provides it to the holder of this login.
     pub(crate) async fn access(&self, image: &str, login: Option<&str>) -> Access {
-        let mut spec = json!({ "TaskTemplate": { "ContainerSpec": { "Image": image } } });
+        let mut spec = Spec::with_image(image);
         match self
             .pin_image(&mut spec, login)
             .await
@@ -66,16 +65,14 @@ impl LocalEngine {
             Err(EngineError::Api { status: 404, .. }) => return Ok(Refresh::Needless),
             found => found?,
         };
-        let tasks = self
-            .list_tasks(Filter::services(&[ServiceView(&service).id()]))
-            .await?;
+        let tasks = self.list_tasks(Filter::services(&[service.id()])).await?;
         let refresh = Refresh::of(&service, &tasks);
-        let login = logins.get(spec_of(&service));
+        let login = logins.get(service.spec());
         if refresh == Refresh::Possible && login.is_some() {
             let path = update_path(&service, "");
             let request = Request {
                 login,
-                ..Request::json("POST", &path, spec_of(&service))
+                ..Request::json("POST", &path, service.spec())
             };
             self.ask("service update", request).await?;
         }

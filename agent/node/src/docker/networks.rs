@@ -45,7 +45,9 @@ pub fn mtu_at(address: IpAddr) -> Option<u32> {
 impl LocalEngine {
     /// Returns the names and subnets of the Swarm's networks. Only managers know them all.
     pub async fn swarm_networks(&self) -> Result<Vec<(String, Ipv4Net)>, EngineError> {
-        Ok(subnets(&self.get_all("network ls", NETWORKS).await?.into()))
+        Ok(subnets(
+            &self.get_all::<Value>("network ls", NETWORKS).await?.into(),
+        ))
     }
 
     /// Returns what this engine knows about the nodes of its Swarm.
@@ -76,7 +78,7 @@ impl LocalEngine {
     /// A manager lists all overlay networks, and a worker those that its containers use.
     pub(crate) async fn overlay_networks(&self) -> Result<Value, EngineError> {
         let path = Filter::ALL.and("driver", &["overlay"]).path("/networks");
-        Ok(self.get_all("network ls", &path).await?.into())
+        Ok(self.get_all::<Value>("network ls", &path).await?.into())
     }
 
     pub(super) async fn remove_network(&self, id: &str) -> Result<(), EngineError> {

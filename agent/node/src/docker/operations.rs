@@ -2,10 +2,11 @@
 
 use std::net::{IpAddr, Ipv4Addr};
 
-use serde_json::{Value, json};
+use serde_json::json;
+use swarmer_plan::spec::Service;
 use swarmer_plan::spec::json::string;
 use swarmer_plan::spec::one_off::{RUN_LABEL, RUN_STACK_LABEL};
-use swarmer_plan::spec::views::{ContainerView, ServiceView};
+use swarmer_plan::spec::views::ContainerView;
 use swarmer_runtime::http_client::Request;
 
 use super::error::EngineError;
@@ -17,15 +18,15 @@ const FORWARD_NETWORK: &str = "swarmer-port-forward";
 
 impl LocalEngine {
     /// The services of `swarmer run`. Only a manager can answer.
-    pub async fn runs(&self) -> Result<Vec<Value>, EngineError> {
+    pub async fn runs(&self) -> Result<Vec<Service>, EngineError> {
         self.list_services(Filter::label(RUN_LABEL)).await
     }
 
     /// Removes the runs of a stack's services, which would keep its networks and secrets in use.
     pub(super) async fn remove_runs(&self, stack: &str) -> Result<(), EngineError> {
         for run in self.runs().await? {
-            if ServiceView(&run).label(RUN_STACK_LABEL) == stack {
-                EngineError::optional(self.remove_service(ServiceView(&run).id()).await)?;
+            if run.label(RUN_STACK_LABEL) == stack {
+                EngineError::optional(self.remove_service(run.id()).await)?;
             }
         }
         Ok(())

@@ -4,12 +4,10 @@ use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
 use swarmer_plan::policy::{Kind, NodeVolume, Object, Resource, host_access};
-use swarmer_plan::spec::image_copy::name_original;
 use swarmer_plan::spec::json::items;
 use swarmer_plan::spec::labels::STACK_LABEL;
-use swarmer_plan::spec::views::{
-    NetworkView, ServiceView, SpecView, VolumeView, into_spec, spec_of,
-};
+use swarmer_plan::spec::views::{NetworkView, VolumeView};
+use swarmer_plan::spec::{Service, Spec};
 use swarmer_plan::stacks::objects::volume_settings;
 
 use super::error::EngineError;
@@ -25,8 +23,7 @@ impl LocalEngine {
         let specs = self
             .with_network_names(&[], self.list_services(Filter::ALL).await?)
             .await;
-        let describe =
-            |spec: &Value| Some(format!("{} {}", SpecView(spec).name(), host_access(spec)?));
+        let describe = |spec: &Spec| Some(format!("{} {}", spec.name(), host_access(spec)?));
         Ok(specs.iter().filter_map(describe).collect())
     }
 
@@ -34,16 +31,16 @@ impl LocalEngine {
     /// version of each later one.
     pub async fn swarm_objects(
         &self,
-    ) -> Result<(Vec<Value>, Vec<Object>, BTreeMap<Resource, String>), EngineError> {
+    ) -> Result<(Vec<Spec>, Vec<Object>, BTreeMap<Resource, String>), EngineError> {
         let (services, networks, configs, secrets) = tokio::try_join!(
             self.list_services(Filter::ALL),
             self.get_all("network ls", NETWORKS),
             self.get_all("config ls", "/configs"),
             self.get_all("secret ls", "/secrets"),
         )?;
-        let services: Vec<Value> = services
+        let services: Vec<Service> = services
             .iter()
-            .map(|service| json!({ "Spec": lasting_spec(service) }))
+            .map(|service| Service(json!({ "Spec": lasting_spec(service) })))
             .collect();
         let specs = self.with_network_names(&networks, services).await;
         let networks = networks.iter().map(NetworkView).map(|network| Object {
@@ -54,13 +51,13 @@ impl LocalEngine {
         let mut objects: Vec<Object> = networks.collect();
         let mut first_names = BTreeMap::new();
         for (kind, files) in [(Kind::Config, &configs), (Kind::Secret, &secrets)] {
-            for spec in files.iter().map(spec_of).map(SpecView) {
+            for spec in files.iter().map(Service::spec) {
                 let first = spec.find_label(VERSION_OF);
                 if let Some(first) = first {
                     first_names.insert(Resource::new(kind, spec.name()), first.to_owned());
                 }
                 // A later version also holds the name of the first one, which may have been removed.
-                let names = spec.0["Name"].as_str().into_iter().chain(first);
+                let names = spec["Name"].as_str().into_iter().chain(first);
                 objects.extend(names.map(|name| Object {
                     resource: Resource::new(kind, name),
                     stack: spec.stack().map(str::to_owned),
@@ -79,16 +76,18 @@ impl LocalEngine {
             self.get_all("network ls", NETWORKS),
         )?;
         // A rollback to an image with a digest runs nothing that is pushed later.
-        let previous = services.iter().map(ServiceView);
-        let previous = previous.map(|service| service.previous_spec().0);
-        let previous = previous.filter(|spec| !SpecView(spec).image().contains('@'));
-        let versions = services.iter().map(spec_of).chain(previous);
-        let versions: Vec<Value> = versions.map(|spec| json!({ "Spec": spec })).collect();
+        let previous = services.iter();
+        let previous = previous.map(|service| service.previous_spec());
+        let previous = previous.filter(|spec| !spec.image().contains('@'));
+        let versions = services.iter().map(Service::spec).chain(previous);
+        let versions: Vec<Service> = versions
+            .map(|spec| Service(json!({ "Spec": spec })))
+            .collect();
         let specs = self.with_network_names(&networks, versions).await;
         let mut found = Vec::new();
         for spec in specs.iter().filter(|spec| host_access(spec).is_some()) {
-            for image in SpecView(spec).images() {
-                found.push((SpecView(spec).name().to_owned(), image.to_owned()));
+            for image in spec.images() {
+                found.push((spec.name().to_owned(), image.to_owned()));
             }
         }
         Ok(found)
@@ -110,18 +109,18 @@ impl LocalEngine {
     }
 
     /// Returns the services' specifications. A network whose name cannot be found may be the host's, and counts as it.
-    async fn with_network_names(&self, networks: &[Value], services: Vec<Value>) -> Vec<Value> {
+    async fn with_network_names(&self, networks: &[Value], services: Vec<Service>) -> Vec<Spec> {
         let mut names = self.network_names(networks, &services).await;
-        let specs = services.into_iter().map(into_spec);
-        let mut specs: Vec<Value> = specs.filter(Value::is_object).collect();
+        let specs = services.into_iter().map(Service::into_spec);
+        let mut specs: Vec<Spec> = specs.filter(|spec| spec.is_object()).collect();
         for spec in &mut specs {
-            for network in SpecView(spec).networks() {
+            for network in spec.networks() {
                 names
                     .entry(network.target().to_owned())
                     .or_insert_with(|| "host".to_owned());
             }
             name_networks(spec, &names);
-            name_original(spec);
+            spec.name_original_image();
         }
         specs
     }

@@ -9,10 +9,10 @@ use bollard::query_parameters::StopContainerOptionsBuilder;
 use serde_json::Value;
 use swarmer_plan::spec::image::ImageRef;
 use swarmer_plan::spec::json::TasksByService;
-use swarmer_plan::spec::node::NodeView;
-use swarmer_plan::spec::pins::{HERE, ServiceVolumes, Tasks, constraint, label, set_pin};
-use swarmer_plan::spec::task::{TaskState, TaskView};
-use swarmer_plan::spec::views::{ListedContainerView, ServiceView, SpecView, spec_of};
+use swarmer_plan::spec::pins::{HERE, ServiceVolumes, Tasks, constraint, label};
+use swarmer_plan::spec::task::TaskState;
+use swarmer_plan::spec::views::ListedContainerView;
+use swarmer_plan::spec::{Node, Service};
 use swarmer_plan::stacks::retired_jobs;
 use swarmer_runtime::http_client::{Request, escape_path};
 
@@ -134,7 +134,7 @@ impl LocalEngine {
     pub async fn leads_swarm(&self, own_id: &str) -> bool {
         let path = format!("/nodes/{}", escape_path(own_id));
         let own = self.get("node inspect", &path).await;
-        own.is_ok_and(|own| NodeView(&own).is_leader())
+        own.is_ok_and(|own| Node(own).is_leader())
     }
 
     /// Also returns the services that reserve resources. Tasks are only read for the services that have a volume's
@@ -158,7 +158,7 @@ impl LocalEngine {
             service.pins.union(&service.mounts).any(is_pinned)
                 || competes && service.needs.reserves()
         });
-        let ids: Vec<&str> = watched.map(|(raw, _)| ServiceView(raw).id()).collect();
+        let ids: Vec<&str> = watched.map(|(raw, _)| raw.id()).collect();
         let path = Filter::services(&ids).path("/tasks");
         let body = if ids.is_empty() {
             Ok(bytes::Bytes::from_static(b"[]"))
@@ -186,14 +186,10 @@ impl LocalEngine {
         pinned: bool,
     ) -> Result<(), EngineError> {
         let mut found = self.editable_service(&service.name).await?;
-        ServiceView::set_version(&mut found, service.version);
-        let mut spec = spec_of(&found).clone();
+        found.set_version(service.version);
+        let mut spec = found.spec().clone();
         for volume in volumes {
-            set_pin(
-                &mut spec,
-                volume,
-                pinned.then(|| constraint(volume)).as_deref(),
-            );
+            spec.set_pin(volume, pinned.then(|| constraint(volume)).as_deref());
         }
         self.update_spec(&found, &spec).await
     }
@@ -211,18 +207,18 @@ impl LocalEngine {
     /// and Docker refuses the update if the node has changed since then.
     pub async fn label_volumes(
         &self,
-        node: &Value,
+        node: &Node,
         volumes: &[(String, bool)],
     ) -> Result<(), EngineError> {
-        let mut spec = spec_of(node).clone();
+        let mut spec = node["Spec"].clone();
         for (volume, is_here) in volumes {
             if *is_here {
-                SpecView::set_label(&mut spec, &label(volume), HERE);
-            } else {
-                SpecView::remove_label(&mut spec, &label(volume));
+                spec["Labels"][label(volume)] = HERE.into();
+            } else if let Some(labels) = spec.get_mut("Labels").and_then(Value::as_object_mut) {
+                labels.remove(&label(volume));
             }
         }
-        if spec == *spec_of(node) {
+        if spec == node["Spec"] {
             Ok(())
         } else {
             self.update_node(node, &spec).await
@@ -233,19 +229,19 @@ impl LocalEngine {
     pub async fn pending_tasks(&self, service: &str) -> Result<BTreeSet<String>, EngineError> {
         let filter = Filter::services(&[service]).desired(&["running", "ready"]);
         let all = self.list_tasks(filter).await?;
-        let all = all.iter().map(TaskView::of);
+        let all = all.iter();
         let pending = all.filter(|task| task.state() == TaskState::Pending);
         Ok(pending.map(|task| task.id().to_owned()).collect())
     }
 }
 
 /// The services in Docker's listing that mount a volume or have its constraint, without their tasks.
-fn with_volumes(listed: Vec<Value>) -> Vec<(Value, ServiceVolumes)> {
+fn with_volumes(listed: Vec<Service>) -> Vec<(Service, ServiceVolumes)> {
     let all = listed.into_iter().map(|raw| {
         let service = ServiceVolumes {
-            version: ServiceView(&raw).version(),
-            created: ServiceView(&raw).created(),
-            ..ServiceVolumes::of(ServiceView(&raw).name(), spec_of(&raw))
+            version: raw.version(),
+            created: raw.created(),
+            ..ServiceVolumes::of(raw.name(), raw.spec())
         };
         (raw, service)
     });

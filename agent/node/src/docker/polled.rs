@@ -8,9 +8,10 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
+use serde::de::DeserializeOwned;
 use serde_json::Value;
-use swarmer_plan::spec::pins;
 use swarmer_plan::spec::swarm::SwarmService;
+use swarmer_plan::spec::{Service, Task, pins};
 
 use super::error::EngineError;
 use super::failover::ReplicatedServices;
@@ -19,9 +20,9 @@ use super::lists::parse_list;
 /// The last response to each listing that is polled often and grows with the number of services.
 #[derive(Default)]
 pub(super) struct Polled {
-    pub(super) services: LastResponse<Vec<(Value, pins::ServiceVolumes)>>,
-    pub(super) services_with_counts: LastResponse<(ReplicatedServices, Vec<Value>)>,
-    pub(super) tasks: LastResponse<Vec<Value>>,
+    pub(super) services: LastResponse<Vec<(Service, pins::ServiceVolumes)>>,
+    pub(super) services_with_counts: LastResponse<(ReplicatedServices, Vec<Service>)>,
+    pub(super) tasks: LastResponse<Vec<Task>>,
     pub(super) registrator_services: LastResponse<Vec<SwarmService>>,
     pub(super) containers: LastResponse<Value>,
     pub(super) placeholders: LastResponse<Vec<Value>>,
@@ -48,12 +49,8 @@ impl<T> LastResponse<T> {
     }
 }
 
-impl LastResponse<Vec<Value>> {
-    pub(super) fn list(
-        &self,
-        act: &'static str,
-        body: Bytes,
-    ) -> Result<Arc<Vec<Value>>, EngineError> {
+impl<T: DeserializeOwned> LastResponse<Vec<T>> {
+    pub(super) fn list(&self, act: &'static str, body: Bytes) -> Result<Arc<Vec<T>>, EngineError> {
         self.parse(body, |body| parse_list(act, body))
     }
 }

@@ -16,12 +16,10 @@ use swarmer_plan::spec::container::{Binding, Container, Health, HealthStatus, Po
 use swarmer_plan::spec::host_data::HostData;
 use swarmer_plan::spec::json::{entries, string};
 use swarmer_plan::spec::labels::{API_LABEL, STACK_LABEL};
-use swarmer_plan::spec::node::NodeView;
 use swarmer_plan::spec::replicas::Replicas;
-use swarmer_plan::spec::stopped::is_stopped;
 use swarmer_plan::spec::swarm::{SwarmPort, SwarmService};
-use swarmer_plan::spec::task::TaskView;
-use swarmer_plan::spec::views::{PortView, ServiceView};
+use swarmer_plan::spec::views::PortView;
+use swarmer_plan::spec::{Node, Service, Task};
 use swarmer_plan::swarm::{
     Availability, EngineInfo, EngineState, FailoverView, LABEL, SwarmNode, SwarmView,
 };
@@ -69,11 +67,11 @@ pub(super) fn info(answer: SystemInfo) -> EngineInfo {
     }
 }
 
-pub(super) fn swarm(swarm: Swarm, nodes: &[Value], services: &[Value]) -> SwarmView {
+pub(super) fn swarm(swarm: Swarm, nodes: &[Node], services: &[Service]) -> SwarmView {
     let spec = swarm.spec.unwrap_or_default();
     let label = spec.labels.and_then(|mut labels| labels.remove(LABEL));
     let encryption = spec.encryption_config.unwrap_or_default();
-    let views = || services.iter().map(ServiceView);
+    let views = || services.iter();
     let mut names: Vec<String> = views().map(|service| service.name().to_owned()).collect();
     names.sort();
     SwarmView {
@@ -90,27 +88,27 @@ pub(super) fn swarm(swarm: Swarm, nodes: &[Value], services: &[Value]) -> SwarmV
             .filter_map(|service| volumes::single(service.spec(), nodes))
             .collect(),
         host_data: views()
-            .filter_map(|service| HostData::of(service.spec().0, nodes))
+            .filter_map(|service| HostData::of(service.spec(), nodes))
             .collect(),
         failover: FailoverView {
-            has_down_node: nodes.iter().map(NodeView).any(NodeView::is_down),
+            has_down_node: nodes.iter().any(Node::is_down),
             ..FailoverView::default()
         },
         services: registrator_services(services),
-        nodes: nodes.iter().map(NodeView).map(node).collect(),
+        nodes: nodes.iter().map(node).collect(),
     }
 }
 
 /// Returns the name and the running and desired task counts of a service that lacks tasks. Jobs never lack any.
-fn lacking(service: ServiceView) -> Option<(String, u64, u64)> {
+fn lacking(service: &Service) -> Option<(String, u64, u64)> {
     let running = service.running_tasks()?;
-    let temporary = Replicas::of_spec(service.spec().0).map_or(0, |replicas| replicas.stand_ins);
+    let temporary = Replicas::of_spec(service.spec()).map_or(0, |replicas| replicas.stand_ins);
     let wanted = service.desired_tasks()?.saturating_sub(temporary);
     let runs_once = service.spec().is_job() || service.spec().restart_condition() == "none";
     (running < wanted && !runs_once).then(|| (service.name().to_owned(), running, wanted))
 }
 
-fn node(node: NodeView) -> SwarmNode {
+fn node(node: &Node) -> SwarmNode {
     let mut availabilities = Availability::NAMES.into_iter().map(|(_, value)| value);
     let availability = availabilities.find(|value| node.has_availability(*value));
     SwarmNode {
@@ -125,22 +123,21 @@ fn node(node: NodeView) -> SwarmNode {
         down: node.is_down(),
         availability: availability.unwrap_or_default(),
         outdated_tasks: 0,
-        inspect: node.0.clone(),
+        inspect: node.clone(),
         nameless: node.hostname().is_empty(),
     }
 }
 
 /// Whether the Swarm has given a task up, and its container may still run: a node that was unreachable
 /// reports later that it has ended.
-pub(super) fn is_outdated(task: &Value) -> bool {
-    let task = TaskView::of(task);
+pub(super) fn is_outdated(task: &Task) -> bool {
     !task.is_wanted() && task.state().occupies_node()
 }
 
 /// The services that have labels, ports or a stop time-out for the registrator, and those that the proxy asks for
 /// forward authentication, sorted by id.
-pub(super) fn registrator_services(services: &[Value]) -> Vec<SwarmService> {
-    let mut offers: Vec<SwarmService> = services.iter().map(ServiceView).map(offer).collect();
+pub(super) fn registrator_services(services: &[Service]) -> Vec<SwarmService> {
+    let mut offers: Vec<SwarmService> = services.iter().map(offer).collect();
     let auth = offers.iter();
     let auth = auth.flat_map(|offer| proxy::auth_service_names(&offer.labels));
     let auth: Vec<String> = auth.collect();
@@ -153,7 +150,7 @@ pub(super) fn registrator_services(services: &[Value]) -> Vec<SwarmService> {
     offers
 }
 
-fn offer(service: ServiceView) -> SwarmService {
+fn offer(service: &Service) -> SwarmService {
     let mut ports: Vec<SwarmPort> = service.published_ports().filter_map(ingress).collect();
     ports.sort();
     let grace = service.spec().container().stop_grace_period();
@@ -168,7 +165,7 @@ fn offer(service: ServiceView) -> SwarmService {
 }
 
 /// The labels, plus the facts that the proxy needs and that only managers know.
-fn labels_with_facts(service: ServiceView) -> BTreeMap<String, String> {
+fn labels_with_facts(service: &Service) -> BTreeMap<String, String> {
     let labels = entries(service.labels()).filter(|(key, _)| {
         is_ours(key) || proxy::is_ours(key) || proxy::is_rule(key) || *key == API_LABEL
     });
@@ -188,7 +185,7 @@ fn labels_with_facts(service: ServiceView) -> BTreeMap<String, String> {
         labels.insert(proxy::CREATED.to_owned(), created.to_owned());
     }
     // Only whether there should be any: a number would write a record at each change.
-    if spec.replicas() == Some(0) || !spec.is_replicated() && is_stopped(spec.0) {
+    if spec.replicas() == Some(0) || !spec.is_replicated() && spec.is_stopped() {
         labels.insert(proxy::REPLICAS.to_owned(), "0".to_owned());
     }
     labels
@@ -442,9 +439,9 @@ mod tests {
             // A job's.
             ("complete", "running", false),
         ] {
-            let task = serde_json::json!({
+            let task = Task(serde_json::json!({
                 "ID": "t", "NodeID": "n", "DesiredState": desired, "Status": { "State": state },
-            });
+            }));
             assert_eq!(is_outdated(&task), outdated, "{desired}, {state}");
         }
     }
@@ -465,7 +462,7 @@ mod tests {
             },
             { "ID": "a", "Spec": { "Name": "labelled", "Labels": { "SERVICE_NAME": "n" } } },
         ]);
-        let services: Vec<Value> = serde_json::from_value(services).unwrap();
+        let services: Vec<Service> = serde_json::from_value(services).unwrap();
         let found = registrator_services(&services);
         let names: Vec<&str> = found.iter().map(|offer| offer.name.as_str()).collect();
         assert_eq!(names, ["labelled", "web"]);

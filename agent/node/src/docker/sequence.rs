@@ -44,6 +44,7 @@ mod tests {
     use futures_util::FutureExt as _;
     use serde_json::{Value, json};
     use swarmer_plan::operations::change_check::ServiceChange;
+    use swarmer_plan::spec::Spec;
     use swarmer_plan::spec::stack::Stack;
     use swarmer_plan::swarm::Availability;
     use tempfile::TempDir;
@@ -118,7 +119,7 @@ mod tests {
     ) -> Result<(), EngineError> {
         let stack = Stack {
             name: "shop".into(),
-            services: [("web".into(), spec("a:2"))].into(),
+            services: [("web".into(), Spec(spec("a:2")))].into(),
             ..Stack::default()
         };
         let options = StackOptions {

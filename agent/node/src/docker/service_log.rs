@@ -4,13 +4,13 @@ use std::collections::BTreeMap;
 
 use futures_util::{StreamExt as _, stream};
 use http_body_util::BodyExt as _;
-use serde_json::Value;
 use swarmer_api::swarm::{LogLine, MAX_LOG_LINES, MAX_PERIOD_LINES, ServiceLog};
 use swarmer_plan::operations::logs::{Decoder, LONGEST_LINE, Line};
 use swarmer_plan::operations::stream::Channel;
 use swarmer_plan::spec::mask::Secrets;
-use swarmer_plan::spec::node::{NodeView, find_node};
-use swarmer_plan::spec::task::{TaskState, TaskView};
+use swarmer_plan::spec::node::find_node;
+use swarmer_plan::spec::task::TaskState;
+use swarmer_plan::spec::{Node, Task};
 use swarmer_runtime::http_client::{Request, escape_path};
 
 use super::error::EngineError;
@@ -69,7 +69,7 @@ impl LogQuery<'_> {
 
 /// Collects the lines of one task.
 struct TaskLog<'t> {
-    task: TaskView<'t>,
+    task: &'t Task,
     query: LogQuery<'t>,
     own_secrets: Secrets,
     log: ServiceLog,
@@ -81,13 +81,13 @@ struct TaskLog<'t> {
 }
 
 impl<'t> TaskLog<'t> {
-    fn new(task: &'t Value, query: LogQuery<'t>) -> Self {
+    fn new(task: &'t Task, query: LogQuery<'t>) -> Self {
         Self {
-            task: TaskView::of(task),
+            task: task,
             query,
             own_secrets: Secrets::of_task(task),
             log: ServiceLog::default(),
-            decoder: Decoder::new(TaskView::of(task).container().has_tty()),
+            decoder: Decoder::new(task.container().has_tty()),
             split_line: None,
             is_complete: false,
         }
@@ -166,23 +166,23 @@ impl LocalEngine {
         let names = names(&nodes);
         let mut log = ServiceLog::default();
         // What a dead node's engine wrote is not here, and it would be waited for.
-        let (lost, tasks): (Vec<Value>, Vec<Value>) = tasks
+        let (lost, tasks): (Vec<Task>, Vec<Task>) = tasks
             .await?
             .into_iter()
             .filter(|task| !is_on_removed_node(task, &nodes))
             .partition(|task| is_down(task, &nodes, members));
-        for node in lost.iter().map(|task| TaskView::of(task).node_id()) {
+        for node in lost.iter().map(|task| task.node_id()) {
             let node = names.get(node).copied().unwrap_or(node);
             log.unread
                 .push(format!("node {node} is down, so its log lines are missing"));
         }
         // They have no log, and Docker would write an error in its place.
-        let (unplaced, tasks): (Vec<Value>, Vec<Value>) = tasks
+        let (unplaced, tasks): (Vec<Task>, Vec<Task>) = tasks
             .into_iter()
-            .partition(|task| TaskView::of(task).node_id().is_empty());
+            .partition(|task| task.node_id().is_empty());
         log.unread.extend(unplaced.iter().filter_map(why_unplaced));
         let read = tasks.into_iter().map(|json| {
-            let task = TaskView::of(&json);
+            let task = &json;
             let node = names.get(task.node_id()).copied().unwrap_or_default();
             let service = services.get(task.service_id()).copied().unwrap_or_default();
             async move { (node, service, self.read_task_log(&json, query).await) }
@@ -206,7 +206,7 @@ impl LocalEngine {
     /// The last lines of the task with this ID, oldest first.
     pub async fn task_log(&self, id: &str, lines: u64) -> Result<ServiceLog, EngineError> {
         let path = format!("/tasks/{}", escape_path(id));
-        let task = self.get("task inspect", &path).await?;
+        let task = Task(self.get("task inspect", &path).await?);
         let query = LogQuery::last(lines);
         let mut log = ServiceLog::default();
         query.add(&mut log, self.read_task_log(&task, query).await);
@@ -214,8 +214,8 @@ impl LocalEngine {
     }
 
     /// An error keeps the lines that have arrived before it.
-    async fn read_task_log(&self, task: &Value, query: LogQuery<'_>) -> ServiceLog {
-        let view = TaskView::of(task);
+    async fn read_task_log(&self, task: &Task, query: LogQuery<'_>) -> ServiceLog {
+        let view = task;
         if view.container_id().is_empty() && !view.state().is_started() {
             return ServiceLog::default();
         }
@@ -270,8 +270,8 @@ impl LocalEngine {
 }
 
 /// Why a task that is wanted has never started.
-fn why_unplaced(task: &Value) -> Option<String> {
-    if TaskView::of(task).desired_state() != TaskState::Running {
+fn why_unplaced(task: &Task) -> Option<String> {
+    if task.desired_state() != TaskState::Running {
         return None;
     }
     let status = task.get("Status")?;
@@ -283,16 +283,16 @@ fn why_unplaced(task: &Value) -> Option<String> {
 }
 
 /// The logs of a node that has left the Swarm are gone with it.
-fn is_on_removed_node(task: &Value, nodes: &[Value]) -> bool {
-    let node = TaskView::of(task).node_id();
+fn is_on_removed_node(task: &Task, nodes: &[Node]) -> bool {
+    let node = task.node_id();
     !node.is_empty() && find_node(nodes, node).is_none()
 }
 
 /// The cluster knows of a dead node long before the Swarm does.
-fn is_down(task: &Value, nodes: &[Value], members: &ClusterNodes) -> bool {
-    let id = TaskView::of(task).node_id();
+fn is_down(task: &Task, nodes: &[Node], members: &ClusterNodes) -> bool {
+    let id = task.node_id();
     members.get(id).is_some_and(|member| member.unreachable)
-        || find_node(nodes, id).is_some_and(|node| NodeView(node).is_down())
+        || find_node(nodes, id).is_some_and(|node| node.is_down())
 }
 
 #[cfg(test)]

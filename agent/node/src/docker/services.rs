@@ -6,20 +6,17 @@ mod usage;
 
 use std::collections::{BTreeMap, HashMap};
 
-use serde_json::{Value, json};
+use serde_json::json;
 use swarmer_api::swarm::{SwarmServiceStatus, TaskError};
 use swarmer_plan::operations::change_check::{ChangeCheck, ServiceChange, ServiceState};
 use swarmer_plan::operations::stop::contested_data;
 use swarmer_plan::operations::{selection, task};
 use swarmer_plan::spec::image_copy::original;
-use swarmer_plan::spec::job_labels::is_template;
-use swarmer_plan::spec::json::items;
-use swarmer_plan::spec::node::{NodeView, find_node};
+use swarmer_plan::spec::node::find_node;
 use swarmer_plan::spec::one_off::is_run_of;
 use swarmer_plan::spec::replicas::Replicas;
-use swarmer_plan::spec::slow_stop::start_waits;
-use swarmer_plan::spec::task::{TaskState, TaskView, masked_error};
-use swarmer_plan::spec::views::{ServiceView, SpecView, into_spec, spec_of};
+use swarmer_plan::spec::task::TaskState;
+use swarmer_plan::spec::{Node, Service, Spec, Task};
 
 use super::error::EngineError;
 use super::lists::Filter;
@@ -42,9 +39,7 @@ impl LocalEngine {
     pub async fn service_images(&self) -> Result<Option<Vec<String>>, EngineError> {
         match self.list_services(Filter::ALL).await {
             Ok(listed) => {
-                let images = listed
-                    .iter()
-                    .map(|service| ServiceView(service).spec().image());
+                let images = listed.iter().map(|service| service.spec().image());
                 Ok(Some(
                     images
                         .filter(|image| !image.is_empty())
@@ -63,23 +58,22 @@ impl LocalEngine {
     }
 
     /// All services with their task counts, all tasks, and all nodes.
-    async fn listings(&self) -> Result<(Value, Vec<Value>, Vec<Value>), EngineError> {
-        let (services, tasks, nodes) = tokio::try_join!(
+    async fn listings(&self) -> Result<(Vec<Service>, Vec<Task>, Vec<Node>), EngineError> {
+        tokio::try_join!(
             self.get_all("service ls", "/services?status=true"),
             self.list_tasks(Filter::ALL),
             self.list_nodes(Filter::ALL),
-        )?;
-        Ok((services.into(), tasks, nodes))
+        )
     }
 
     pub async fn create_service(&self, new: NewService) -> Result<(), EngineError> {
         let port = new.port.map(|port| json!({ "TargetPort": port }));
-        let spec = json!({
+        let spec = Spec(json!({
             "Name": new.name,
             "TaskTemplate": { "ContainerSpec": { "Image": new.image } },
             "Mode": { "Replicated": { "Replicas": new.replicas } },
             "EndpointSpec": { "Ports": port.as_slice() },
-        });
+        }));
         self.create_spec(spec).await
     }
 
@@ -103,17 +97,14 @@ impl LocalEngine {
             self.list_nodes(Filter::ALL),
         )?;
         runs.retain(|run| is_run_of(selection::name(run), selection::name(&service)));
-        let ids = runs
-            .iter()
-            .chain([&service])
-            .map(|found| ServiceView(found).id());
+        let ids = runs.iter().chain([&service]).map(|found| found.id());
         let tasks = self.tasks_of_listed(&Vec::from_iter(ids)).await?;
-        let tasks = task::Task::list(&tasks.into()).into_iter();
+        let tasks = task::Task::list(&tasks).into_iter();
         let (tasks, run_tasks): (Vec<_>, Vec<_>) =
-            tasks.partition(|task| ServiceView(&service).id() == task.service_id);
+            tasks.partition(|task| service.id() == task.service_id);
         let is_reachable = |id: &str| {
             let is_alive = members.get(id).map(|member| !member.unreachable);
-            find_node(&nodes, id).is_some_and(|node| NodeView(node).is_reachable(is_alive))
+            find_node(&nodes, id).is_some_and(|node| node.is_reachable(is_alive))
         };
         let writers = match change.started_spec(&service) {
             Some(spec) => self.running_writers(spec).await?,
@@ -130,60 +121,54 @@ impl LocalEngine {
     }
 
     /// The specifications of the running services that write to the data of this stopped one.
-    pub(crate) async fn running_writers(&self, stopped: &Value) -> Result<Vec<Value>, EngineError> {
-        let is_awaited = |other: &Value| {
-            SpecView(other).name() == SpecView(stopped).name() && start_waits(stopped)
-        };
+    pub(crate) async fn running_writers(&self, stopped: &Spec) -> Result<Vec<Spec>, EngineError> {
+        let is_awaited = |other: &Spec| other.name() == stopped.name() && stopped.start_waits();
         let mut others = self.list_services(Filter::ALL).await?;
         others.retain(|other| {
-            !is_awaited(spec_of(other)) && !contested_data(stopped, spec_of(other)).is_empty()
+            !is_awaited(other.spec()) && !contested_data(stopped, other.spec()).is_empty()
         });
-        if others.is_empty() || is_template(stopped) {
+        if others.is_empty() || stopped.is_job_template() {
             return Ok(Vec::new());
         }
-        let ids: Vec<&str> = others.iter().map(|other| ServiceView(other).id()).collect();
+        let ids: Vec<&str> = others.iter().map(|other| other.id()).collect();
         let (tasks, nodes) = tokio::try_join!(self.tasks_of_listed(&ids), self.ready_nodes())?;
-        let mut tasks = task::Task::list(&tasks.into());
+        let mut tasks = task::Task::list(&tasks);
         // Swarm lists the tasks of a dead node as running for a day.
         tasks.retain(|task| task.is_running() && nodes.contains(&task.node));
         let running = Vec::from_iter(tasks.iter().map(|task| task.service_id.as_str()));
-        others.retain(|other| running.contains(&ServiceView(other).id()));
-        Ok(others.into_iter().map(into_spec).collect())
+        others.retain(|other| running.contains(&other.id()));
+        Ok(others.into_iter().map(Service::into_spec).collect())
     }
 }
 
 /// Hostnames by id.
-pub(super) fn names(nodes: &[Value]) -> HashMap<&str, &str> {
-    let nodes = nodes.iter().map(NodeView);
+pub(super) fn names(nodes: &[Node]) -> HashMap<&str, &str> {
+    let nodes = nodes.iter();
     let named = nodes.filter(|node| !node.hostname().is_empty());
     named.map(|node| (node.id(), node.hostname())).collect()
 }
 
 fn statuses(
-    services: &Value,
-    tasks: &[Value],
+    services: &[Service],
+    tasks: &[Task],
     names: &HashMap<&str, &str>,
 ) -> Vec<SwarmServiceStatus> {
-    let statuses = items(services).map(|service| status(ServiceView(service), tasks, names));
+    let statuses = services.iter().map(|service| status(service, tasks, names));
     let mut statuses: Vec<_> = statuses.collect();
     statuses.sort_by(|left, other| left.name.cmp(&other.name));
     statuses
 }
 
-fn status(
-    service: ServiceView,
-    tasks: &[Value],
-    names: &HashMap<&str, &str>,
-) -> SwarmServiceStatus {
+fn status(service: &Service, tasks: &[Task], names: &HashMap<&str, &str>) -> SwarmServiceStatus {
     let spec = service.spec();
-    let own = places(TaskView::all_of(tasks, service.0), spec.replicas());
-    let count = |fits: fn(&[TaskView]) -> bool| own.iter().filter(|tasks| fits(tasks)).count();
+    let own = places(service.tasks_in(tasks), spec.replicas());
+    let count = |fits: fn(&[&Task]) -> bool| own.iter().filter(|tasks| fits(tasks)).count();
     let ended = count(has_ended) as u64;
     let running = service.running_tasks().unwrap_or(0);
     let desired = service.desired_tasks().unwrap_or(0);
     // Tasks that failed once on a node that takes none any more are no loss.
     let lacks = running + ended < desired;
-    let replicas = Replicas::of_spec(spec.0);
+    let replicas = Replicas::of_spec(spec);
     let stand_ins = replicas.map_or(0, |replicas| replicas.stand_ins);
     let state = service.update_state();
     // Labels take precedence, those of the service over its containers'.
@@ -208,10 +193,7 @@ fn status(
 
 /// The tasks that took the same place one after the other, the newest first. Without the places that were
 /// given up when the service got fewer `replicas`.
-fn places<'t>(
-    tasks: impl Iterator<Item = TaskView<'t>>,
-    replicas: Option<u64>,
-) -> Vec<Vec<TaskView<'t>>> {
+fn places<'t>(tasks: impl Iterator<Item = &'t Task>, replicas: Option<u64>) -> Vec<Vec<&'t Task>> {
     let mut places: BTreeMap<_, Vec<_>> = BTreeMap::new();
     for task in tasks.filter(|task| task.slot() <= replicas.unwrap_or(u64::MAX)) {
         let node = (task.slot() == 0).then(|| task.node_id());
@@ -225,13 +207,13 @@ fn places<'t>(
 }
 
 /// Swarm makes a new task for each that is to run again.
-fn has_ended(place: &[TaskView]) -> bool {
+fn has_ended(place: &[&Task]) -> bool {
     let newest = place.first();
     newest.is_some_and(|task| task.raw_state() == TaskState::Complete)
 }
 
 /// Swarm makes a new task at once for each that it starts again.
-fn is_given_up(place: &[TaskView]) -> bool {
+fn is_given_up(place: &[&Task]) -> bool {
     place.first().is_some_and(|task| {
         task.desired_state() == TaskState::Shutdown && task.raw_state().is_failure()
     })
@@ -240,7 +222,7 @@ fn is_given_up(place: &[TaskView]) -> bool {
 /// A place's newest task says whether it runs, and if it does not, the newest that has an error says why.
 /// Errors of an older version of the service, or of an earlier run of a job, are left out.
 /// `lacks`: the service has fewer tasks than it is to have.
-fn errors(places: Vec<Vec<TaskView>>, names: &HashMap<&str, &str>, lacks: bool) -> Vec<TaskError> {
+fn errors(places: Vec<Vec<&Task>>, names: &HashMap<&str, &str>, lacks: bool) -> Vec<TaskError> {
     let errors = places.into_iter().filter_map(|tasks| {
         let given_up = tasks.first().filter(|_| lacks && is_given_up(&tasks));
         let wanted = given_up.or_else(|| tasks.iter().find(|task| task.is_wanted()))?;
@@ -248,11 +230,10 @@ fn errors(places: Vec<Vec<TaskView>>, names: &HashMap<&str, &str>, lacks: bool) 
             return None;
         }
         let mut same_version = tasks.iter().filter(|task| {
-            task.template() == wanted.template()
-                && task.json["JobIteration"] == wanted.json["JobIteration"]
+            task.template() == wanted.template() && task["JobIteration"] == wanted["JobIteration"]
         });
         same_version.find_map(|task| {
-            let error = masked_error(task.json);
+            let error = task.masked_error();
             let node = names.get(task.node_id());
             (!error.is_empty()).then(|| TaskError {
                 node: node.copied().unwrap_or_default().to_owned(),
@@ -271,11 +252,11 @@ mod tests {
 
     use super::*;
 
-    fn task(slot: i64, index: u64, wanted: &str, state: &str, error: &str) -> Value {
-        json!({
+    fn task(slot: i64, index: u64, wanted: &str, state: &str, error: &str) -> Task {
+        Task(json!({
             "Slot": slot, "NodeID": "n1", "Version": { "Index": index },
             "DesiredState": wanted, "Status": { "State": state, "Err": error },
-        })
+        }))
     }
 
     #[test]
@@ -294,13 +275,7 @@ mod tests {
             node: "w1".to_owned(),
             error: "No such image".to_owned(),
         };
-        let of = |replicas| {
-            errors(
-                places(tasks.iter().map(TaskView::of), replicas),
-                &names,
-                true,
-            )
-        };
+        let of = |replicas| errors(places(tasks.iter(), replicas), &names, true);
         assert_eq!(of(Some(2)), [error]);
         let given_up = of(Some(3)).into_iter().map(|task_error| task_error.error);
         assert_eq!(given_up.collect::<Vec<_>>(), ["No such image", "exit (1)"]);
@@ -311,7 +286,7 @@ mod tests {
         let old = task(1, 1, "shutdown", "failed", "exit (1)");
         let mut new = task(1, 2, "running", "preparing", "");
         new["Spec"] = json!({});
-        let places = places([&old, &new].map(TaskView::of).into_iter(), Some(1));
+        let places = places([&old, &new].into_iter(), Some(1));
         assert_eq!(errors(places, &HashMap::new(), true), []);
     }
 
@@ -319,11 +294,7 @@ mod tests {
     fn a_job_has_ended_when_its_newest_task_has() {
         let done = task(0, 3, "complete", "complete", "");
         let again = task(0, 4, "running", "preparing", "");
-        assert!(has_ended(
-            &places([&done].map(TaskView::of).into_iter(), None)[0]
-        ));
-        assert!(!has_ended(
-            &places([&done, &again].map(TaskView::of).into_iter(), None)[0]
-        ));
+        assert!(has_ended(&places([&done].into_iter(), None)[0]));
+        assert!(!has_ended(&places([&done, &again].into_iter(), None)[0]));
     }
 }

@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use swarmer_plan::spec::image::ImageRef;
 use swarmer_plan::spec::json::items;
 use swarmer_plan::spec::latency::MAX_EXTRA_TIME;
-use swarmer_plan::spec::views::{ServiceView, SpecView};
+use swarmer_plan::spec::{Service, Spec};
 use swarmer_runtime::http_client::{AgentClient, Request, Target, escape, escape_path};
 
 use super::error::EngineError;
@@ -82,7 +82,7 @@ impl LocalEngine {
         AgentClient::new(Target::Socket(self.socket.clone())).with_timeout(limit + MAX_EXTRA_TIME)
     }
 
-    pub(super) async fn create_spec(&self, mut spec: Value) -> Result<(), EngineError> {
+    pub(super) async fn create_spec(&self, mut spec: Spec) -> Result<(), EngineError> {
         self.pin_image(&mut spec, None).await;
         let created = self.post("service create", "/services/create", &spec).await;
         created.map(drop)
@@ -92,10 +92,10 @@ impl LocalEngine {
     /// why not.
     pub(super) async fn pin_image(
         &self,
-        spec: &mut Value,
+        spec: &mut Spec,
         login: Option<&str>,
     ) -> Option<EngineError> {
-        let image = with_tag(SpecView(spec).image());
+        let image = with_tag(spec.image());
         let path = format!("/distribution/{}/json", escape_path(&image));
         let request = Request {
             login,
@@ -104,13 +104,13 @@ impl LocalEngine {
         let found = match self.ask("manifest inspect", request).await {
             Ok(found) => found,
             Err(error) => {
-                SpecView::set_image(spec, image.as_str());
+                spec.set_image(image.as_str());
                 return Some(self.explain_registry_error(&image, error).await);
             }
         };
         if let (false, Some(digest)) = (image.contains('@'), found["Descriptor"]["digest"].as_str())
         {
-            SpecView::set_image(spec, format!("{image}@{digest}"));
+            spec.set_image(format!("{image}@{digest}"));
         }
         let platforms = items(&found["Platforms"]).map(|platform| {
             // Nodes call it armv7l, and would not match.
@@ -122,15 +122,15 @@ impl LocalEngine {
         });
         let platforms: Vec<Value> = platforms.collect();
         if !platforms.is_empty() {
-            SpecView::set_platforms(spec, platforms);
+            spec.set_platforms(platforms);
         }
         None
     }
 }
 
-pub(super) fn update_path(found: &Value, more: &str) -> String {
-    let id = ServiceView(found).id();
-    let version = ServiceView(found).version();
+pub(super) fn update_path(found: &Service, more: &str) -> String {
+    let id = found.id();
+    let version = found.version();
     format!("/services/{id}/update?version={version}{more}")
 }
 

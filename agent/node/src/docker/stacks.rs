@@ -18,17 +18,11 @@ use serde_json::{Value, json};
 use swarmer_compose::export::compose_file;
 use swarmer_plan::access::visibility::mask_spec;
 use swarmer_plan::deploys::project::Command;
-use swarmer_plan::spec::image_copy::name_original;
-use swarmer_plan::spec::job_labels::is_template;
 use swarmer_plan::spec::json::{container_spec, string};
 use swarmer_plan::spec::labels::STACK_LABEL;
-use swarmer_plan::spec::replicas::is_half_way;
-use swarmer_plan::spec::slow_stop;
 use swarmer_plan::spec::stack::Stack;
-use swarmer_plan::spec::views::{
-    AttachmentView, NetworkView, ServiceView, SpecView, find_service, network_names, spec_mut,
-    spec_of,
-};
+use swarmer_plan::spec::views::{AttachmentView, NetworkView, find_service, network_names};
+use swarmer_plan::spec::{Node, Service, Spec, slow_stop};
 use swarmer_plan::stacks::deferred;
 use swarmer_plan::stacks::objects::Networks;
 use swarmer_plan::stacks::observation::Observation;
@@ -54,23 +48,23 @@ pub(super) const FILES: [FileKind; 2] = [FileKind::Config, FileKind::Secret];
 /// The stack, with all that the Swarm has of it.
 pub(super) struct Found {
     /// All services, with the names of their networks instead of ids, and with original images instead of copies.
-    pub(super) services: Vec<Value>,
+    pub(super) services: Vec<Service>,
     pub(super) networks: BTreeSet<String>,
     /// Those networks as Docker lists them.
     listed_networks: Vec<Value>,
     /// The names of the networks, by their IDs.
     network_names: BTreeMap<String, String>,
     pub(super) files: [BTreeMap<String, PlacedFile>; 2],
-    pub(super) nodes: Value,
+    pub(super) nodes: Vec<Node>,
 }
 
 impl Found {
-    pub(super) fn service(&self, name: &str) -> Option<&Value> {
+    pub(super) fn service(&self, name: &str) -> Option<&Service> {
         find_service(&self.services, name)
     }
 
     /// Compares a service as Docker has returned it with the stack's definition of it.
-    pub(super) fn changes(&self, stack: &Stack, name: &str, present: &Value) -> ServiceChanges {
+    pub(super) fn changes(&self, stack: &Stack, name: &str, present: &Service) -> ServiceChanges {
         let mut present = lasting_spec(present);
         name_networks(&mut present, &self.network_names);
         let mut wanted = stack.services.get(name).cloned().unwrap_or_default();
@@ -94,17 +88,17 @@ impl Found {
             };
             if options.command == Command::Up && options.context.back.is_none() {
                 plan.problems
-                    .extend(deferred::keep_keys_readable(spec_of(present), spec));
+                    .extend(deferred::keep_keys_readable(present.spec(), spec));
             }
             if !options.context.unedited.contains(name) {
                 continue;
             }
-            let changes = |wanted: &Value| {
+            let changes = |wanted: &Spec| {
                 let mut named = wanted.clone();
                 refer(&mut named, &self.files);
-                service_changes(name, Some(spec_of(present)), &named)
+                service_changes(name, Some(present.spec()), &named)
             };
-            let kept = deferred::without_new_settings(spec_of(present), spec);
+            let kept = deferred::without_new_settings(present.spec(), spec);
             if changes(spec).replaces_tasks() && !changes(&kept).replaces_tasks() {
                 plan.problems.push(deferred::warning(&changes(spec)));
                 *spec = kept;
@@ -112,22 +106,22 @@ impl Found {
         }
     }
 
-    pub(super) fn of_stack(&self, stack: &str) -> impl Iterator<Item = &Value> {
-        let is_of = move |service: &&Value| ServiceView(service).label(STACK_LABEL) == stack;
+    pub(super) fn of_stack(&self, stack: &str) -> impl Iterator<Item = &Service> {
+        let is_of = move |service: &&Service| service.label(STACK_LABEL) == stack;
         self.services.iter().filter(is_of)
     }
 
-    fn specs(&self, stack: &str) -> BTreeMap<String, Value> {
-        let specs = self.of_stack(stack).map(spec_of);
-        let specs = specs.map(|spec| (SpecView(spec).name().to_owned(), spec.clone()));
+    fn specs(&self, stack: &str) -> BTreeMap<String, Spec> {
+        let specs = self.of_stack(stack).map(Service::spec);
+        let specs = specs.map(|spec| (spec.name().to_owned(), spec.clone()));
         specs.collect()
     }
 
     /// The ports that services of this stack have now and give up in this deploy.
     pub(super) fn freed(&self, stack: &Stack, options: &StackOptions) -> Vec<PublishedPort> {
         let freed = self.of_stack(&stack.name).flat_map(|service| {
-            let now = ports(spec_of(service));
-            let name = ServiceView(service).name();
+            let now = ports(service.spec());
+            let name = service.name();
             let later = match stack.services.get(name) {
                 Some(wanted) => ports(wanted),
                 None if options.removes(name) => Vec::new(),
@@ -158,7 +152,7 @@ impl LocalEngine {
             self.list_nodes(Filter::ALL),
         )?;
         for service in &mut services {
-            *spec_mut(service) = lasting_spec(service);
+            *service.spec_mut() = lasting_spec(service);
         }
         Ok(Observation {
             services,
@@ -190,8 +184,8 @@ impl LocalEngine {
         let services = self.list_services(Filter::ALL).await?;
 
         let mut stacks = BTreeMap::new();
-        let specs = services.iter().map(|service| ServiceView(service).spec());
-        for stack in specs.filter_map(SpecView::stack) {
+        let specs = services.iter().map(|service| service.spec());
+        for stack in specs.filter_map(Spec::stack) {
             *stacks.entry(stack.to_owned()).or_default() += 1;
         }
         Ok(stacks)
@@ -203,17 +197,17 @@ impl LocalEngine {
             self.inspect_service(name),
             self.get_all("network ls", NETWORKS),
         )?;
-        *spec_mut(&mut service) = lasting_spec(&service);
+        *service.spec_mut() = lasting_spec(&service);
         if is_masked {
-            mask_spec(spec_mut(&mut service));
+            mask_spec(service.spec_mut());
         }
         let services = std::slice::from_ref(&service);
         let names = self.network_names(&networks, services).await;
-        name_networks(spec_mut(&mut service), &names);
+        name_networks(service.spec_mut(), &names);
         let networks = networks
             .iter()
             .map(|network| (NetworkView(network).name().to_owned(), network.clone()));
-        Ok(compose_file(spec_of(&service), &networks.collect()))
+        Ok(compose_file(service.spec(), &networks.collect()))
     }
 
     /// Returns the names of networks by their IDs. Docker does not list the Swarm's IDs of the networks `host` and
@@ -221,11 +215,11 @@ impl LocalEngine {
     pub(super) async fn network_names(
         &self,
         listed: &[Value],
-        services: &[Value],
+        services: &[Service],
     ) -> BTreeMap<String, String> {
         let mut names = network_names(listed);
-        let specs = services.iter().map(|service| ServiceView(service).spec());
-        let attached = specs.flat_map(SpecView::networks);
+        let specs = services.iter().map(|service| service.spec());
+        let attached = specs.flat_map(Spec::networks);
         let ids = BTreeSet::from_iter(attached.map(|network| network.target().to_owned()));
         for id in ids {
             let path = format!("/networks/{}?scope=swarm", escape_path(&id));
@@ -252,8 +246,8 @@ impl LocalEngine {
         for service in &mut services {
             let mut spec = lasting_spec(service);
             name_networks(&mut spec, &network_names);
-            name_original(&mut spec);
-            *spec_mut(service) = spec;
+            spec.name_original_image();
+            *service.spec_mut() = spec;
         }
         Ok(Found {
             services,
@@ -264,7 +258,7 @@ impl LocalEngine {
             network_names,
             listed_networks: networks,
             files: [configs, secrets],
-            nodes: nodes.into(),
+            nodes,
         })
     }
 
@@ -288,7 +282,7 @@ impl LocalEngine {
         self.pin_images(stack, found, options, &mut plan).await;
         found.defer_new_settings(stack, options, &mut plan);
         for (name, spec) in &stack.services {
-            let present = found.service(name).map(spec_of);
+            let present = found.service(name).map(Service::spec);
             let mut named = spec.clone();
             refer(&mut named, &found.files);
             let mut changes = service_changes(name, present, &named);
@@ -301,7 +295,7 @@ impl LocalEngine {
         let refusals = self.refusals(stack, found, &plan.services, options);
         plan.problems.extend(refusals.await?);
         for other in found.of_stack(&stack.name) {
-            let name = ServiceView(other).name().to_owned();
+            let name = other.name().to_owned();
             if stack.services.contains_key(&name) {
                 continue;
             }
@@ -310,7 +304,7 @@ impl LocalEngine {
                     Act::Leave,
                     "The service is not in the Compose file, but keeps running.",
                 )
-            } else if is_template(spec_of(other)) {
+            } else if other.spec().is_job_template() {
                 (
                     Act::Remove,
                     "The schedule ends. A run that is in progress continues to its end.",
@@ -329,7 +323,7 @@ impl LocalEngine {
         // An unchanged service may still be waiting because of an earlier deploy.
         let stops = found
             .of_stack(&stack.name)
-            .filter_map(|service| slow_stop::stop_time(container_spec(spec_of(service))));
+            .filter_map(|service| slow_stop::stop_time(container_spec(service.spec())));
         plan.stop_seconds = Some(stops.map(|time| time.as_secs()).sum());
         Ok(plan)
     }
@@ -352,7 +346,7 @@ impl LocalEngine {
             refer(&mut spec, &found.files);
             let present = found.service(&service.name);
             let later = &later;
-            if options.recreates(present.map(spec_of), &spec) {
+            if options.recreates(present.map(Service::spec), &spec) {
                 return None;
             }
             Some(async move { Ok((service, self.refusal(present, &spec, later).await?)) })
@@ -399,20 +393,19 @@ fn made(stack: &Stack, found: &Found) -> Vec<String> {
 }
 
 /// The service's specification without the passing changes of a failover or a slow stop.
-pub(super) fn lasting_spec(service: &Value) -> Value {
-    let key = if is_half_way(service) {
-        "PreviousSpec"
+pub(super) fn lasting_spec(service: &Service) -> Spec {
+    let mut spec = if service.is_half_way() {
+        service.previous_spec().clone()
     } else {
-        "Spec"
+        service.spec().clone()
     };
-    let mut spec = service[key].clone();
     as_asked(&mut spec);
-    slow_stop::set_awaited(&mut spec, None);
+    spec.set_awaited(None);
     spec
 }
 
 /// Replaces the IDs of the service's networks with their names.
-pub(super) fn name_networks(spec: &mut Value, names: &BTreeMap<String, String>) {
+pub(super) fn name_networks(spec: &mut Spec, names: &BTreeMap<String, String>) {
     let attached = spec["TaskTemplate"]["Networks"].as_array_mut();
     for network in attached.into_iter().flatten() {
         if let Some(name) = names.get(AttachmentView(network).target()) {
@@ -422,7 +415,7 @@ pub(super) fn name_networks(spec: &mut Value, names: &BTreeMap<String, String>) 
 }
 
 /// Fills in what the service's configs and secrets are called now, and their ids.
-pub(super) fn refer(spec: &mut Value, files: &[BTreeMap<String, PlacedFile>; 2]) {
+pub(super) fn refer(spec: &mut Spec, files: &[BTreeMap<String, PlacedFile>; 2]) {
     for (kind, placed) in FILES.into_iter().zip(files) {
         let (list, name, id) = kind.keys();
         let references = spec["TaskTemplate"]["ContainerSpec"][list].as_array_mut();

@@ -9,8 +9,9 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use serde_json::Value;
 use swarmer_plan::disks::{Build, EngineImage, stopped_tasks};
+use swarmer_plan::spec::Service;
 use swarmer_plan::spec::json::items;
-use swarmer_plan::spec::views::{ListedContainerView, SpecView, both_specs};
+use swarmer_plan::spec::views::ListedContainerView;
 use swarmer_runtime::http_client::Request;
 use swarmer_runtime::task::clock;
 use tokio::sync::Notify;
@@ -97,8 +98,8 @@ impl LocalEngine {
     /// The images of all services, and those to which `docker service rollback` would return them.
     pub(crate) async fn wanted_images(&self) -> Result<Vec<String>, EngineError> {
         let services = self.list_services(Filter::ALL).await?;
-        let specs = services.iter().flat_map(both_specs);
-        let images = specs.map(|spec| SpecView(spec).image().to_owned());
+        let specs = services.iter().flat_map(Service::both_specs);
+        let images = specs.map(|spec| spec.image().to_owned());
         Ok(images.filter(|image| !image.is_empty()).collect())
     }
 
@@ -158,7 +159,7 @@ impl LocalEngine {
     }
 
     async fn list_slowly(&self, act: &'static str, path: &str) -> Result<Value, EngineError> {
-        parse_list(act, &self.read_slowly(act, path).await?).map(Value::from)
+        parse_list::<Value>(act, &self.read_slowly(act, path).await?).map(Value::from)
     }
 
     async fn read_slowly(&self, act: &'static str, path: &str) -> Result<Bytes, EngineError> {

@@ -2,9 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use serde_json::Value;
-use swarmer_plan::spec::task::{TaskState, TaskView};
-use swarmer_plan::spec::views::ServiceView;
+use swarmer_plan::spec::task::TaskState;
+use swarmer_plan::spec::{Service, Task};
 use swarmer_plan::swarm::ReplicatedService;
 
 use super::error::EngineError;
@@ -15,11 +14,11 @@ impl LocalEngine {
     /// Sets [`ReplicatedService::surplus`]. Lists tasks only for services that Docker shows with more than their replicas.
     pub(super) async fn find_surplus(
         &self,
-        services: &[Value],
+        services: &[Service],
         replicated: &mut [ReplicatedService],
     ) -> Result<(), EngineError> {
-        let suspects = services.iter().map(ServiceView).filter(is_suspect);
-        let mut ids: Vec<&str> = suspects.map(ServiceView::id).collect();
+        let suspects = services.iter().filter(is_suspect);
+        let mut ids: Vec<&str> = suspects.map(Service::id).collect();
         // Services without failover are left alone, unless an older agent gave them temporary replicas.
         let may_repeat = |service: &ReplicatedService| {
             service.quiet && (service.obstacle.is_none() || service.follows_failover)
@@ -44,16 +43,16 @@ impl LocalEngine {
 }
 
 /// Only a suspicion: Docker's count includes tasks that are stopping, and those of dead nodes.
-fn is_suspect(service: &ServiceView) -> bool {
+fn is_suspect(service: &&Service) -> bool {
     service.running_tasks() > service.desired_tasks()
 }
 
 /// Counts the slots in which Swarm wants a task to run. While a task is replaced, its slot has two.
-fn slots(tasks: &[Value], service: &str) -> u64 {
-    let all = tasks.iter().map(TaskView::of);
+fn slots(tasks: &[Task], service: &str) -> u64 {
+    let all = tasks.iter();
     let own = all.filter(|task| task.service_id() == service);
     let wanted = own.filter(|task| task.desired_state() == TaskState::Running);
-    let slots: BTreeSet<_> = wanted.map(TaskView::slot).collect();
+    let slots: BTreeSet<_> = wanted.map(Task::slot).collect();
     slots.len() as u64
 }
 
@@ -63,7 +62,7 @@ mod tests {
 
     use axum::http::StatusCode;
     use jiff::Timestamp;
-    use serde_json::json;
+    use serde_json::{Value, json};
     use swarmer_runtime::task::clock;
 
     use super::*;
@@ -80,12 +79,12 @@ mod tests {
             _ => (StatusCode::OK, json!("OK")),
         });
         let changed = Timestamp::try_from(clock::wall() - Duration::from_secs(changed_ago));
-        let service = json!({
+        let service = Service(json!({
             "ID": "w",
             "Spec": { "Mode": { "Replicated": { "Replicas": 2 } } },
             "UpdatedAt": changed.unwrap().to_string(),
             "ServiceStatus": { "RunningTasks": 3, "DesiredTasks": 2 },
-        });
+        }));
         let mut found =
             failover::ReplicatedServices::read(std::slice::from_ref(&service)).current();
         let services = [service];

@@ -1,6 +1,6 @@
 //! Reads and rotates the Swarm's own CA.
 
-use swarmer_plan::spec::views::{ClusterView, spec_of};
+use swarmer_plan::spec::views::ClusterView;
 
 use super::{EngineError, LocalEngine};
 
@@ -21,7 +21,7 @@ impl LocalEngine {
         }
         ClusterView::set_rotation_counter(&mut swarm, counter);
         let path = format!("/swarm/update?version={}", ClusterView(&swarm).version());
-        self.post("swarm ca --rotate", &path, spec_of(&swarm))
+        self.post("swarm ca --rotate", &path, &swarm["Spec"])
             .await
             .map(drop)
     }

@@ -7,10 +7,8 @@ use bollard::models::{EventMessage, EventMessageTypeEnum};
 use bollard::query_parameters::EventsOptionsBuilder;
 use futures_util::StreamExt as _;
 use futures_util::stream::BoxStream;
-use serde_json::{Value, json};
-use swarmer_plan::spec::json::string;
-use swarmer_plan::spec::node::NodeView;
-use swarmer_plan::spec::views::{ClusterView, ServiceView, spec_of};
+use serde_json::json;
+use swarmer_plan::spec::views::ClusterView;
 use swarmer_runtime::task::clock;
 
 use super::error::EngineError;
@@ -85,27 +83,22 @@ impl LocalEngine {
         };
         ClusterView::set_heartbeat_period(&mut swarm, json!(period.as_nanos()));
         let path = format!("/swarm/update?version={}", ClusterView(&swarm).version());
-        self.post("swarm update", &path, spec_of(&swarm)).await?;
+        self.post("swarm update", &path, &swarm["Spec"]).await?;
         tracing::info!("set the Swarm's heartbeat period to {} s", period.as_secs());
         Ok(())
     }
 
     /// The IDs of the services whose update or rollback is in progress.
     pub async fn updating_services(&self) -> Result<BTreeSet<String>, EngineError> {
-        let is_updating = |service: &Value| ServiceView(service).is_updating();
-        Ok(ids(&self.list_services(Filter::ALL).await?, is_updating))
+        let services = self.list_services(Filter::ALL).await?;
+        let updating = services.iter().filter(|service| service.is_updating());
+        Ok(updating.map(|service| service.id().to_owned()).collect())
     }
 
     /// The IDs of the nodes that are connected to the Swarm's leader.
     pub async fn ready_nodes(&self) -> Result<BTreeSet<String>, EngineError> {
         let nodes = self.list_nodes(Filter::ALL).await?;
-        Ok(ids(&nodes, |node| NodeView(node).is_ready()))
+        let ready = nodes.iter().filter(|node| node.is_ready());
+        Ok(ready.map(|node| node.id().to_owned()).collect())
     }
-}
-
-fn ids(objects: &[Value], is_wanted: impl Fn(&Value) -> bool) -> BTreeSet<String> {
-    let wanted = objects.iter().filter(|object| is_wanted(object));
-    wanted
-        .map(|object| string(&object["ID"]).to_owned())
-        .collect()
 }

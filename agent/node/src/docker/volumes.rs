@@ -6,10 +6,8 @@ use std::path::PathBuf;
 use serde_json::Value;
 use swarmer_plan::spec::json::items;
 use swarmer_plan::spec::labels::CACHE_LABEL;
-use swarmer_plan::spec::placement::meets;
-use swarmer_plan::spec::views::{
-    ListedContainerView, MountPointView, MountView, SpecView, VolumeView,
-};
+use swarmer_plan::spec::views::{ListedContainerView, MountPointView, MountView, VolumeView};
+use swarmer_plan::spec::{Node, Spec};
 
 pub(super) const SERVICE: &str = "com.docker.swarm.service.name";
 /// The length of the name that Docker generates for an anonymous volume.
@@ -53,10 +51,10 @@ pub(super) fn local(listed: &Value, running: &Value) -> Vec<LocalVolume> {
 }
 
 /// The name of a service of one task that needs a volume, and how many nodes may run it.
-pub(super) fn single(spec: SpecView, nodes: &[Value]) -> Option<(String, usize)> {
+pub(super) fn single(spec: &Spec, nodes: &[Node]) -> Option<(String, usize)> {
     let is_named_volume = |mount: MountView| mount.is_volume() && !mount.source().is_empty();
     let is_single = spec.replicas() == Some(1) && spec.mounts().any(is_named_volume);
-    let fits = |node: &&Value| spec.constraints().all(|text| meets(node, text));
+    let fits = |node: &&Node| spec.constraints().all(|text| node.meets(text));
     is_single.then(|| (spec.name().to_owned(), nodes.iter().filter(fits).count()))
 }
 
@@ -116,7 +114,7 @@ mod tests {
             node("w1", "worker", "slow", "10.0.1.1"),
             node("w2", "worker", "fast", "10.0.2.1"),
         ]);
-        let nodes: Vec<Value> = serde_json::from_value(nodes).unwrap();
+        let nodes: Vec<Node> = serde_json::from_value(nodes).unwrap();
         let service = |replicas: u64, mount: &str, constraints: &[&str]| {
             let service = json!({ "Spec": {
                 "Name": "db", "Mode": { "Replicated": { "Replicas": replicas } },
@@ -125,7 +123,7 @@ mod tests {
                     "Placement": { "Constraints": constraints },
                 },
             }});
-            single(SpecView(&service["Spec"]), &nodes).map(|(_, nodes)| nodes)
+            single(Spec::from_json(&service["Spec"]), &nodes).map(|(_, nodes)| nodes)
         };
         for (constraints, expected) in [
             (&[][..], 3),

@@ -5,12 +5,12 @@ use std::time::Duration;
 
 use futures_util::StreamExt as _;
 use futures_util::future::BoxFuture;
-use serde_json::Value;
 use swarmer_cluster::store::report::Report;
 use swarmer_cluster::store::{Answer, Question, Store};
 use swarmer_plan::deploys::exit_causes::{EXIT_CAUSES, ExitCause, ExitCauses};
 use swarmer_plan::deploys::finished::{Exit, last_exit};
 use swarmer_plan::facts;
+use swarmer_plan::spec::Service;
 use swarmer_plan::stacks::observation::Observation;
 use swarmer_runtime::task::{Shutdown, clock};
 
@@ -122,7 +122,11 @@ pub(crate) async fn cause_of(store: &Store, exit: &Exit) -> Option<ExitCause> {
 }
 
 /// Whether the container that has exited during a deploy was stopped.
-pub(crate) async fn was_stopped(store: &Store, observation: &Observation, service: &Value) -> bool {
+pub(crate) async fn was_stopped(
+    store: &Store,
+    observation: &Observation,
+    service: &Service,
+) -> bool {
     match last_exit(observation, service) {
         Some(exit) if exit.lifetime >= QUICK_EXIT => {
             cause_of(store, &exit).await == Some(ExitCause::Stopped)

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use axum::extract::FromRequestParts;
 use axum::http::request;
 use serde::Serialize;
-use serde_json::{Value, json};
+use serde_json::json;
 use swarmer_cluster::local_node::LocalNode;
 use swarmer_cluster::local_services::LocalServices;
 use swarmer_cluster::store::Store;
@@ -18,9 +18,8 @@ use swarmer_http::server::Server;
 use swarmer_plan::access::own_objects::OwnObjects;
 use swarmer_plan::access::previews;
 use swarmer_plan::access::visibility::{mask_output, stack_of};
-use swarmer_plan::spec::json::items;
+use swarmer_plan::spec::Service;
 use swarmer_plan::spec::mask::Secrets;
-use swarmer_plan::spec::views::{ServiceView, spec_of};
 use swarmer_plan::volumes::VOLUMES;
 use tokio::sync::watch;
 
@@ -67,7 +66,10 @@ impl Api {
     /// The objects that the caller sees, if its token is limited to stacks.
     pub(crate) async fn own_objects(&self, request: &Request) -> Option<OwnObjects> {
         let stacks = request.caller.stacks()?;
-        let mut own = OwnObjects::of(stacks, &*self.features().swarm_services().await);
+        let mut own = OwnObjects::of(
+            stacks,
+            &self.features().swarm_services().await.unwrap_or_default(),
+        );
         let (pinned, _) = VOLUMES
             .read_or_default(&self.store().state())
             .unwrap_or_default();
@@ -151,12 +153,11 @@ impl Api {
     /// The stack of the service with this name or ID, if a restricted caller asks.
     pub(crate) async fn stack_to_mask(&self, request: &Request, name: &str) -> Option<String> {
         request.caller.grant.as_ref()?;
-        let services = self.features().swarm_services().await;
-        let is_named = |service: &&Value| {
-            ServiceView(service).name() == name || ServiceView(service).id().starts_with(name)
-        };
-        let service = items(&services).find(is_named)?;
-        stack_of(spec_of(service)).map(str::to_owned)
+        let services = self.features().swarm_services().await?;
+        let is_named =
+            |service: &&Service| service.name() == name || service.id().starts_with(name);
+        let service = services.iter().find(is_named)?;
+        stack_of(service.spec()).map(str::to_owned)
     }
 }
 

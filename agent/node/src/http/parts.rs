@@ -5,7 +5,6 @@ use std::time::{Duration, Instant};
 
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
-use serde_json::Value;
 use swarmer_cluster::membership::authority::Authority;
 use swarmer_cluster::membership::leave::LeaveRequest;
 use swarmer_cluster::recovery::Recoveries;
@@ -15,6 +14,7 @@ use swarmer_core::model::{Role, TokenId};
 use swarmer_dns::PublicDns;
 use swarmer_http::base::api::Features;
 use swarmer_http::base::reply::Problem;
+use swarmer_plan::spec::Service;
 use swarmer_runtime::pki::{Token, proof};
 use swarmer_runtime::task::clock;
 
@@ -52,7 +52,7 @@ pub struct Parts {
     /// Set before this node serves HTTPS.
     pub(crate) member: OnceLock<MemberParts>,
     /// Docker's last list of the Swarm's services, and when the engine last answered or failed.
-    known_services: Mutex<(Arc<Value>, Option<Instant>)>,
+    known_services: Mutex<(Option<Arc<[Service]>>, Option<Instant>)>,
 }
 
 /// What a node has once it is a member.
@@ -181,19 +181,19 @@ impl Features for Parts {
         })
     }
 
-    fn swarm_services(&self) -> BoxFuture<'_, Arc<Value>> {
+    fn swarm_services(&self) -> BoxFuture<'_, Option<Arc<[Service]>>> {
         Box::pin(async {
             let Ok(engine) = self.manager() else {
-                return Arc::new(Value::Array(Vec::new()));
+                return Some(Arc::default());
             };
             let (mut services, asked) = self.known_services.lock().clone();
             if asked.is_none_or(|asked| clock::now() - asked >= REUSE_SERVICES) {
                 let listing =
                     tokio::time::timeout(ENGINE_TIMEOUT, engine.list_services(Filter::ALL));
                 if let Ok(Ok(listed)) = listing.await {
-                    services = Arc::new(listed.into());
+                    services = Some(listed.into());
                 }
-                *self.known_services.lock() = (Arc::clone(&services), Some(clock::now()));
+                *self.known_services.lock() = (services.clone(), Some(clock::now()));
             }
             services
         })

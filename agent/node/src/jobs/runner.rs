@@ -5,14 +5,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use serde_json::Value;
 use swarmer_api::swarm::ServiceLog;
 use swarmer_cluster::store::Store;
 use swarmer_core::state::State;
 use swarmer_plan::jobs::{
     self, Action, EncryptedOutput, Ended, JOBS, OUTPUTS, Observation, Output,
 };
-use swarmer_plan::spec::views::{ServiceView, SpecView, spec_of};
+use swarmer_plan::spec::Spec;
 use swarmer_plan::volumes::{PINS, VOLUMES};
 use swarmer_runtime::task::{Chain, clock};
 
@@ -41,7 +40,7 @@ impl Runner {
             swarm.busy_volumes = jobs::busy_volumes(&volumes);
         }
         let templates = swarm.templates.iter();
-        let templates = templates.map(|template| ServiceView(template).name());
+        let templates = templates.map(|template| template.name());
         let recorded = JOBS.entries(&state).map(|(name, ..)| name);
         let names: BTreeSet<&str> = recorded.chain(templates).collect();
         // The jobs advance side by side, so that a node that is slow to send a log delays no other job's step.
@@ -88,7 +87,7 @@ impl Runner {
             }
             Some(Action::Enable(service)) => {
                 let result = self.engine.enable_run(service).await;
-                (ServiceView(service).name(), result.map_err(Into::into))
+                (service.name(), result.map_err(Into::into))
             }
         };
         match result {
@@ -99,7 +98,7 @@ impl Runner {
         }
     }
 
-    async fn create(&self, template: &Value, name: &str) -> Result<(), JobError> {
+    async fn create(&self, template: &Spec, name: &str) -> Result<(), JobError> {
         let state = self.store.state();
         let (volumes, _) = VOLUMES.read_or_default(&state)?;
         let (pins, _) = PINS.read_or_default(&state)?;
@@ -107,7 +106,7 @@ impl Runner {
             volumes.volumes.contains_key(volume) && !pins.unpinning.contains(volume)
         });
         if let Some(copy) = self.deploys.copy_for_run(template).await {
-            SpecView::set_image(&mut spec, copy);
+            spec.set_image(copy);
         }
         let login = self.deploys.job_login(template).await;
         Ok(self.engine.create_run(&spec, login.as_deref()).await?)
@@ -175,10 +174,10 @@ impl Runner {
         }
         let state = self.store.state();
         for service in &swarm.runs {
-            let name = jobs::job_of(spec_of(service)).unwrap_or_default();
+            let name = jobs::job_of(service.spec()).unwrap_or_default();
             let (job, _) = JOBS.named(name).read(&state)?;
             if jobs::is_obsolete(service, job.as_ref()) {
-                EngineError::optional(self.engine.remove_service(ServiceView(service).id()).await)?;
+                EngineError::optional(self.engine.remove_service(service.id()).await)?;
             }
         }
         let runs = jobs::all(&state).flat_map(|(_, job)| job.runs);

@@ -12,7 +12,6 @@ use swarmer_plan::offsite::{
 };
 use swarmer_plan::registry::PREFIX;
 use swarmer_plan::restore::restore_warning;
-use swarmer_plan::spec::views::spec_of;
 use swarmer_plan::swarm::{self, CLUSTER, COPY};
 use swarmer_plan::volumes::VOLUMES;
 use swarmer_runtime::site::of_this_host;
@@ -97,7 +96,7 @@ impl Job<'_> {
                 Ok(services) => lines.extend(
                     services
                         .iter()
-                        .filter_map(|service| restore_warning(spec_of(service), &included)),
+                        .filter_map(|service| restore_warning(service.spec(), &included)),
                 ),
                 Err(error) => lines.push(format!(
                     "It is not known whether every service has its data in the backup: {error}."

@@ -8,9 +8,7 @@ use swarmer_plan::image_copies::Copies;
 use swarmer_plan::offsite::backups;
 use swarmer_plan::registry::Digest;
 use swarmer_plan::spec::image::ImageRef;
-use swarmer_plan::spec::image_copy::original_of;
 use swarmer_plan::spec::one_off::is_run;
-use swarmer_plan::spec::views::SpecView;
 use swarmer_runtime::task::{Chain, clock};
 
 use super::job::Job;
@@ -90,12 +88,10 @@ impl Job<'_> {
             }
         };
         let copies = Copies::of(state);
-        specs.retain(|spec| {
-            !is_run(SpecView(spec).name()) && !copies.is_in_backup(spec, state, blobs)
-        });
+        specs.retain(|spec| !is_run(spec.name()) && !copies.is_in_backup(spec, state, blobs));
         let lines = specs.iter().map(|spec| {
-            let image = original_of(spec);
-            format!("  {}: {}", SpecView(spec).name(), ImageRef(&image).short())
+            let image = spec.original_image();
+            format!("  {}: {}", spec.name(), ImageRef(&image).short())
         });
         let mut lines: Vec<String> = lines.collect();
         if !lines.is_empty() {

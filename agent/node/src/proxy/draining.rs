@@ -12,7 +12,6 @@ use futures_util::{FutureExt as _, StreamExt as _};
 use swarmer_cluster::local_node::LocalNode;
 use swarmer_cluster::store::Store;
 use swarmer_plan::proxy::{DRAINING, drain_poll_interval, stopping_containers};
-use swarmer_plan::spec::task::TaskView;
 use swarmer_runtime::task::{Chain, Looper, Next, Round, RoundResult, Shutdown, clock};
 
 use super::records::{self, ProxyError};
@@ -124,7 +123,7 @@ impl DrainLoop {
         );
         // A node that was removed meanwhile makes its query fail.
         let mut tasks = [of_services.map_err(failed)?, of_nodes.unwrap_or_default()].concat();
-        tasks.retain(|task| self.proxied.contains(TaskView::of(task).service_id()));
+        tasks.retain(|task| self.proxied.contains(task.service_id()));
         let mut stopping = stopping_containers(&tasks, clock::unix_millis());
         let (known, _) = DRAINING.read_or_default(&self.store.state())?;
         stopping.retain(|id, _| !known.containers.contains_key(id));
@@ -134,7 +133,7 @@ impl DrainLoop {
             stopping.retain(|_, node| ready.contains(node));
         }
         self.record(&stopping.into_keys().collect()).await?;
-        let versions = tasks.iter().map(|task| TaskView::of(task).version());
+        let versions = tasks.iter().map(|task| task.version());
         let versions = versions.fold(0, u64::wrapping_add);
         let now = clock::now();
         if versions != self.last_change.0 {

@@ -4,7 +4,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::SystemTime;
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
-use serde_json::Value;
 use swarmer_cluster::local_node::LocalNode;
 use swarmer_cluster::membership::authority::Authority;
 use swarmer_cluster::store::{Store, StoreError};
@@ -19,6 +18,7 @@ use swarmer_plan::proxy::{
     wildcard_of,
 };
 use swarmer_plan::risks::NotAccepted;
+use swarmer_plan::spec::Spec;
 use swarmer_plan::swarm::SERVICES;
 use swarmer_runtime::pki::{PkiError, Validity, open, seal};
 use swarmer_runtime::task::clock;
@@ -84,7 +84,7 @@ pub fn sites(state: &State, setting: &Setting, node: &LocalNode) -> Result<Sites
 /// How deploying the services in `wanted` would affect the proxy.
 pub fn preflight(
     state: &State,
-    wanted: &BTreeMap<String, Value>,
+    wanted: &BTreeMap<String, Spec>,
     removed: &[&str],
     node: &LocalNode,
     planned: Option<&Setting>,

@@ -12,9 +12,9 @@ use swarmer_plan::registry::{
     Digest, ImageName, ProtectedService, StackContent, Target, UPLOADED_BLOBS, UploadedBlobs,
     check_push, check_request, check_worker_push, is_build_tag,
 };
+use swarmer_plan::spec::Service;
 use swarmer_plan::spec::labels::STACK_LABEL;
 use swarmer_plan::spec::one_off::RUN_STACK_LABEL;
-use swarmer_plan::spec::views::{SpecView, spec_of};
 use swarmer_plan::swarm::CLUSTER;
 
 use super::answer::{Answer, CONTENT_DIGEST, Refusal};
@@ -101,12 +101,12 @@ async fn protected_services(
     for (name, image) in &privileged {
         add(name, image, true);
     }
-    for spec in all.iter().map(spec_of) {
+    for spec in all.iter().map(Service::spec) {
         // The runs of a job have their stack in a label of their own.
-        let stacks = [STACK_LABEL, RUN_STACK_LABEL].map(|key| SpecView(spec).label(key));
+        let stacks = [STACK_LABEL, RUN_STACK_LABEL].map(|key| spec.label(key));
         if !stack.is_some_and(|stack| stacks.contains(&stack)) {
-            for image in SpecView(spec).images() {
-                add(SpecView(spec).name(), image, false);
+            for image in spec.images() {
+                add(spec.name(), image, false);
             }
         }
     }

@@ -5,14 +5,13 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use serde_json::Value;
 use swarmer_core::model::{NewEvent, Requester, Subject};
 use swarmer_plan::deploys::DEPLOYS;
 use swarmer_plan::image_copies::{Copies, ReturnDelay, expired, names_copy, without_copy};
 use swarmer_plan::registry::Unwanted;
 use swarmer_plan::spec::image::ImageRef;
-use swarmer_plan::spec::image_copy::{COPIES, original_of};
-use swarmer_plan::spec::views::{ServiceView, SpecView, spec_of};
+use swarmer_plan::spec::image_copy::COPIES;
+use swarmer_plan::spec::{Service, Spec};
 use swarmer_runtime::task::{Chain, Looper, Next, Shutdown, clock};
 
 use super::images::Images;
@@ -87,13 +86,13 @@ impl ImageCopyLoop {
             self.engine.list_services(Filter::ALL),
             self.engine.list_nodes(Filter::ALL)
         )?;
-        let listed = Vec::from_iter(services.iter().map(|service| ServiceView(service).id()));
+        let listed = Vec::from_iter(services.iter().map(|service| service.id()));
         self.delays.retain(|id, _| listed.contains(&id.as_str()));
         let copies = Copies::of(&self.images.peers.store().state());
         services.retain(|service| {
-            is_thorough && names_copy(spec_of(service)) || copies.may_repair(service, &nodes)
+            is_thorough && names_copy(service.spec()) || copies.may_repair(service, &nodes)
         });
-        let ids = Vec::from_iter(services.iter().map(|service| ServiceView(service).id()));
+        let ids = Vec::from_iter(services.iter().map(|service| service.id()));
         let tasks = self.engine.list_tasks(Filter::services(&ids)).await?;
         for service in &services {
             let mut spec = copies.repair(service, &tasks, &nodes);
@@ -113,8 +112,8 @@ impl ImageCopyLoop {
     }
 
     /// An original that is gone must not replace the replicas that run from the copy.
-    async fn unless_delayed(&mut self, service: &Value, original: Option<Value>) -> Option<Value> {
-        let id = ServiceView(service).id().to_owned();
+    async fn unless_delayed(&mut self, service: &Service, original: Option<Spec>) -> Option<Spec> {
+        let id = service.id().to_owned();
         let delay = self.delays.entry(id).or_default();
         let is_over = delay.is_over(original.is_some());
         if !is_over {
@@ -164,9 +163,9 @@ impl ImageCopyLoop {
     }
 }
 
-fn repaired(spec: &Value) -> NewEvent {
-    let name = SpecView(spec).name();
-    let original = original_of(spec);
+fn repaired(spec: &Spec) -> NewEvent {
+    let name = spec.name();
+    let original = spec.original_image();
     let image = ImageRef(&original).short();
     let (what, seen) = if names_copy(spec) {
         (

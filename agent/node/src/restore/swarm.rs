@@ -16,9 +16,7 @@ use swarmer_plan::network::firewall::NEW_KEYS_TABLE;
 use swarmer_plan::restore::{
     StoppedService, could_start, is_at_rest, new_keys, prepare_service, rehearsal,
 };
-use swarmer_plan::spec::node::NodeView;
 use swarmer_plan::spec::one_off::is_run;
-use swarmer_plan::spec::views::{ServiceView, SpecView, spec_of};
 use swarmer_plan::stacks::retired_jobs;
 use swarmer_plan::swarm::{EngineState, LocalRecord, Origin, SwarmCopy};
 use swarmer_runtime::task::clock;
@@ -70,10 +68,8 @@ impl SwarmRecovery<'_> {
         let own = started?;
         let (stopped, ids) = self.stop_services(&engine, begun).await?;
         for node in engine.list_nodes(Filter::ALL).await? {
-            if NodeView(&node).id() != own {
-                engine
-                    .change(NodeView(&node).id(), NodeChange::Remove)
-                    .await?;
+            if node.id() != own {
+                engine.change(node.id(), NodeChange::Remove).await?;
             }
         }
         end_tasks(&engine, &own, &ids).await?;
@@ -128,20 +124,20 @@ impl SwarmRecovery<'_> {
         let mut stopped = Vec::new();
         let mut ids = BTreeSet::new();
         for listed in engine.list_services(Filter::ALL).await? {
-            let id = ServiceView(&listed).id();
+            let id = listed.id();
             let service = engine.editable_service(id).await?;
             let tasks = engine.list_tasks(Filter::services(&[id])).await?;
             let retired = retired_jobs::retired_after_restore(&service, tasks, begun);
-            let mut spec = retired.unwrap_or_else(|| spec_of(&service).clone());
+            let mut spec = retired.unwrap_or_else(|| service.spec().clone());
             let mut reasons = prepare_service(&mut spec, &self.volumes);
             if reasons.is_none() && self.is_rehearsal {
                 reasons = rehearsal::stop_service(&mut spec);
             }
-            if reasons.is_some() || is_run(SpecView(&spec).name()) {
+            if reasons.is_some() || is_run(spec.name()) {
                 ids.insert(id.to_owned());
             }
             stopped.extend(reasons);
-            if spec != *spec_of(&service) {
+            if spec != *service.spec() {
                 let replaced = engine.edit_service(id, |_, present| {
                     present.clone_from(&spec);
                     Ok(Edit::Write)
@@ -169,7 +165,7 @@ async fn end_tasks(engine: &LocalEngine, own: &str, stopped: &BTreeSet<String>) 
         }
         // Swarm keeps a task whose state changes during a scale-down, until its service is written again.
         for id in could_start(&tasks, stopped) {
-            let repeated = engine.edit_service(id, |_, spec| match SpecView(spec).replicas() {
+            let repeated = engine.edit_service(id, |_, spec| match spec.replicas() {
                 Some(0) => Ok(Edit::Write),
                 _ => Ok(Edit::Skip),
             });

@@ -7,7 +7,6 @@ use swarmer_cluster::store::{Answer, Question, Store};
 use swarmer_http::server::origin::LookUpLabels;
 use swarmer_plan::access::containers::{ApiLabels, LabelLookup, api_labels};
 use swarmer_plan::spec::labels::API_LABEL;
-use swarmer_plan::spec::views::ServiceView;
 
 use crate::docker::{EngineError, Filter, LocalEngine};
 
@@ -15,8 +14,8 @@ use crate::docker::{EngineError, Filter, LocalEngine};
 pub(crate) async fn list(engine: &LocalEngine) -> Result<ApiLabels, EngineError> {
     let services = engine.list_services(Filter::label(API_LABEL)).await?;
     let labels = services.iter().map(|service| {
-        let label = ServiceView(service).label(API_LABEL);
-        (ServiceView(service).id().to_owned(), label.to_owned())
+        let label = service.label(API_LABEL);
+        (service.id().to_owned(), label.to_owned())
     });
     Ok(labels.collect())
 }

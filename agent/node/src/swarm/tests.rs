@@ -52,7 +52,7 @@ impl FakeEngine {
             down: false,
             availability: Availability::Active,
             outdated_tasks: 0,
-            inspect: serde_json::Value::Null,
+            inspect: Default::default(),
             nameless: false,
         });
         *self.swarm.lock().unwrap() = Some(swarm);

@@ -9,14 +9,11 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use futures_util::{StreamExt as _, stream};
-use serde_json::Value;
 use swarmer_cluster::store::Watch;
 use swarmer_cluster::store::report::Report;
 use swarmer_core::model::{NodeId, Requester, Topic};
 use swarmer_core::state::State;
-use swarmer_plan::facts;
 use swarmer_plan::spec::labels::REPLICATE_LABEL;
-use swarmer_plan::spec::node::NodeView;
 use swarmer_plan::spec::pins::{ServiceVolumes, label, misuse};
 use swarmer_plan::swarm::{NODES, Nodes};
 use swarmer_plan::volumes as plan;
@@ -25,6 +22,7 @@ use swarmer_plan::volumes::{
     Holdings, IdleRound, Node, PINS, Pins, RecordIndexes, StrayTask, VOLUMES_PINNED, Volume,
     VolumeJobKind, Volumes, VolumesInput,
 };
+use swarmer_plan::{facts, spec};
 use swarmer_runtime::task::{AbortOnDrop, Looper, Next, Round, RoundResult, Shutdown, clock};
 
 use super::error::Result;
@@ -175,7 +173,7 @@ impl Coordinator {
         members: &Nodes,
         records: &Records,
         services: &[ServiceVolumes],
-        listed: &[Value],
+        listed: &[spec::Node],
     ) -> Result {
         let recorded = &records.volumes;
         let pins = &records.pins;
@@ -243,13 +241,13 @@ impl Coordinator {
         &self,
         view: &VolumesInput<'_>,
         recorded: &Volumes,
-        listed: &[Value],
+        listed: &[spec::Node],
     ) -> Result {
         let engine = &self.context.engine;
         let is_at_rest = |name: &String| view.volumes.is_at_rest(name, recorded);
         let is_recorded = |name: &str| recorded.volumes.contains_key(name);
         for node in listed {
-            let is_set = |name: &String| NodeView(node).has_label(label(name));
+            let is_set = |name: &String| node.has_label(label(name));
             if view.stray_labels(node, is_at_rest).iter().any(is_set) {
                 let services = &engine.services_with_volumes(is_recorded).await?;
                 let stray = VolumesInput { services, ..*view }.stray_labels(node, is_at_rest);
@@ -350,7 +348,7 @@ impl Coordinator {
         Ok(())
     }
 
-    async fn survey(&mut self, members: &Nodes, listed: &[Value]) -> Vec<Node> {
+    async fn survey(&mut self, members: &Nodes, listed: &[spec::Node]) -> Vec<Node> {
         let state = self.context.store.state();
         let answers = |id: &NodeId| survey::is_reachable(&state, *id);
         self.holdings.retain(|id, _| answers(id));
@@ -369,7 +367,7 @@ impl Coordinator {
     }
 
     /// The nodes with their cached holdings.
-    fn known_nodes(&self, members: &Nodes, listed: &[Value]) -> Vec<Node> {
+    fn known_nodes(&self, members: &Nodes, listed: &[spec::Node]) -> Vec<Node> {
         let cached = |id: NodeId| self.holdings.get(&id).map(|(_, found)| found.clone());
         survey::nodes(&self.context.store.state(), members, listed, cached)
     }

@@ -2,10 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use serde_json::Value;
 use swarmer_cluster::store::Store;
 use swarmer_core::model::{NewEvent, Requester, Subject};
-use swarmer_plan::spec::node::NodeView;
+use swarmer_plan::spec;
 use swarmer_plan::spec::pins::{HERE, ServiceVolumes, label};
 use swarmer_plan::volumes::{
     PINS, PinProgress, Pins, Review, Volume, VolumeJobKind, VolumeRequest, VolumesInput, review,
@@ -158,9 +157,7 @@ pub(crate) async fn progress(
         engine.list_nodes(Filter::ALL),
         engine.services_with_volumes(|one| one == name)
     )?;
-    let has_label = nodes
-        .iter()
-        .any(|node| NodeView(node).label(label(name)) == HERE);
+    let has_label = nodes.iter().any(|node| node.label(label(name)) == HERE);
     let is_ready = |service: &ServiceVolumes| {
         let is_exempt = service.is_job
             || service.tasks.have_completed
@@ -239,7 +236,7 @@ async fn set_pins(
 pub(super) async fn continue_unpin(
     context: &Context,
     view: &VolumesInput<'_>,
-    listed: &[Value],
+    listed: &[spec::Node],
     name: &str,
 ) -> Result {
     let group = BTreeSet::from([name.to_owned()]);

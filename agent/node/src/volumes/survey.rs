@@ -6,13 +6,13 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use rustls::ClientConfig;
-use serde_json::Value;
 use swarmer_cluster::peers::inventory;
 use swarmer_cluster::store::Store;
 use swarmer_core::model::{Member, MemberStatus, NodeId, Role};
 use swarmer_core::state::State;
 use swarmer_plan::membership::returning::is_overdue;
-use swarmer_plan::spec::node::{NodeView, find_node};
+use swarmer_plan::spec;
+use swarmer_plan::spec::node::find_node;
 use swarmer_plan::swarm::{NODES, Nodes};
 use swarmer_plan::upgrade::rolling::in_place::IN_PLACE;
 use swarmer_plan::volumes::{Holdings, Node, VOLUMES};
@@ -53,7 +53,7 @@ pub(super) async fn look(
 pub(super) fn nodes(
     state: &State,
     members: &Nodes,
-    listed: &[Value],
+    listed: &[spec::Node],
     holdings: impl Fn(NodeId) -> Option<Holdings>,
 ) -> Vec<Node> {
     let upgrade = IN_PLACE.read(state).ok().and_then(|(upgrade, _)| upgrade);
@@ -82,17 +82,16 @@ pub(super) fn nodes(
 pub(super) fn unrecorded<'s>(
     state: &'s State,
     members: &Nodes,
-    listed: &[Value],
+    listed: &[spec::Node],
 ) -> Option<&'s Arc<Member>> {
     let known = nodes(state, members, listed, |_| None);
-    let is_new = |node: &&Value| {
-        let node = NodeView(node);
+    let is_new = |node: &&spec::Node| {
         node.is_ready() && known.iter().all(|other| other.swarm_id() != node.id())
     };
-    let new: Vec<&Value> = listed.iter().filter(is_new).collect();
+    let new: Vec<&spec::Node> = listed.iter().filter(is_new).collect();
     state.members().find(|member| {
         let address = member.address.to_string();
-        new.iter().any(|node| NodeView(node).address() == address)
+        new.iter().any(|node| node.address() == address)
             && known.iter().all(|node| node.id != member.id)
             && is_reachable(state, member.id)
     })
@@ -186,7 +185,10 @@ pub(crate) async fn unlabel_rolled_back(
     let path = format!("/nodes/{}", escape_path(swarm_id));
     Ok(in_sequence(|| async {
         engine
-            .label_volumes(&engine.get("node inspect", &path).await?, &labels)
+            .label_volumes(
+                &spec::Node(engine.get("node inspect", &path).await?),
+                &labels,
+            )
             .await
     })
     .await?)
@@ -217,8 +219,9 @@ mod tests {
     #[tokio::test]
     async fn v1_a_member_is_awaited_until_its_swarm_node_is_recorded() {
         let state = Cluster::of(vec![member(1, Role::Server), member(2, Role::Worker)]).state();
-        let node =
-            |id, address, state| json!({"ID": id, "Status": {"Addr": address, "State": state}});
+        let node = |id, address, state| {
+            spec::Node(json!({"ID": id, "Status": {"Addr": address, "State": state}}))
+        };
         for (case, swarm_ids, (address, status), awaited) in [
             ("new", &["a"][..], ("10.0.0.2", "ready"), Some("n2")),
             ("rejoined", &["a", "old"], ("10.0.0.2", "ready"), Some("n2")),

@@ -6,14 +6,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
 use jiff::Timestamp;
-use serde_json::{Value, json};
+use serde_json::json;
 use swarmer_core::config::ContainerAccess;
 
 use crate::spec::container::Container;
 use crate::spec::labels::{API_LABEL, IMAGE_LABEL};
 use crate::spec::stack::Stack;
 use crate::spec::swarm::SwarmService;
-use crate::spec::views::{SpecView, find_service, spec_of};
+use crate::spec::views::find_service;
+use crate::spec::{Service, Spec};
 
 /// After this many milliseconds, the leader's record and the registrator have the label of a new service.
 const RECORD_LAG: u64 = 10_000;
@@ -31,8 +32,8 @@ pub fn parse_access(value: &str) -> Option<ContainerAccess> {
 }
 
 /// Whether the service with this specification may write through the API on every node.
-pub fn has_full_access(spec: &Value) -> bool {
-    SpecView(spec).find_label(API_LABEL).and_then(parse_access) == Some(ContainerAccess::Full)
+pub fn has_full_access(spec: &Spec) -> bool {
+    spec.find_label(API_LABEL).and_then(parse_access) == Some(ContainerAccess::Full)
 }
 
 /// Whether this value of the label gives no more than a deployer's containers have without it.
@@ -47,20 +48,20 @@ pub(crate) fn is_restriction(value: &str) -> bool {
 /// that holds while a service keeps its image. Returns the running services that lose their access.
 pub fn hide_keys(
     stack: &mut Stack,
-    present: &[Value],
+    present: &[Service],
     is_from_token: bool,
     protected: &BTreeSet<String>,
 ) -> Vec<String> {
     let mut losing = Vec::new();
     for (name, spec) in &mut stack.services {
-        let before = find_service(present, name).map(|service| SpecView(spec_of(service)));
+        let before = find_service(present, name).map(|service| service.spec());
         let was_hidden = before.is_some_and(|before| before.label(API_LABEL) == CATALOG);
-        let image = SpecView(spec).label(IMAGE_LABEL);
+        let image = spec.label(IMAGE_LABEL);
         let stays_hidden =
             was_hidden && before.is_some_and(|before| before.label(IMAGE_LABEL) == image);
         let is_hidden = stays_hidden || is_from_token && !protected.contains(name);
-        if is_hidden && !SpecView(spec).has_label(API_LABEL) {
-            SpecView::set_label(spec, API_LABEL, CATALOG);
+        if is_hidden && !spec.has_label(API_LABEL) {
+            spec.set_label(API_LABEL, CATALOG);
             losing.extend((before.is_some() && !was_hidden).then(|| name.clone()));
         }
     }
@@ -68,7 +69,7 @@ pub fn hide_keys(
 }
 
 /// Keeps a service's containers from sending packets with a neighbour's address.
-pub fn drop_raw_sockets(spec: &mut Value) {
+pub fn drop_raw_sockets(spec: &mut Spec) {
     let dropped = &mut spec["TaskTemplate"]["ContainerSpec"]["CapabilityDrop"];
     let mut names = dropped.as_array().cloned().unwrap_or_default();
     if !names
@@ -81,9 +82,9 @@ pub fn drop_raw_sockets(spec: &mut Value) {
 }
 
 /// Gives the temporary service of a run the access of the service from which it is made.
-pub fn inherit_access(run: &mut Value, original: &Value) {
-    if let Some(access) = SpecView(original).labels().get(API_LABEL) {
-        SpecView::set_label(run, API_LABEL, access.clone());
+pub fn inherit_access(run: &mut Spec, original: &Spec) {
+    if let Some(access) = original.labels().get(API_LABEL) {
+        run.set_label(API_LABEL, access.clone());
     }
 }
 
@@ -290,9 +291,9 @@ mod tests {
     #[test]
     fn t6_code_from_a_token_reads_no_keys_until_an_operator_allows_it() {
         let spec = |image: &str, access: Option<&str>| {
-            let mut spec = json!({ "Name": "shop_web", "Labels": { IMAGE_LABEL: image } });
+            let mut spec = Spec(json!({ "Name": "shop_web", "Labels": { IMAGE_LABEL: image } }));
             if let Some(access) = access {
-                SpecView::set_label(&mut spec, API_LABEL, access);
+                spec.set_label(API_LABEL, access);
             }
             spec
         };
@@ -324,11 +325,11 @@ mod tests {
             ),
             (None, spec("a", None), false, None, false),
         ] {
-            let present = Vec::from_iter(before.map(|spec| json!({ "Spec": spec })));
+            let present = Vec::from_iter(before.map(|spec| Service(json!({ "Spec": spec }))));
             let mut stack = Stack::default();
             stack.services.insert("shop_web".to_owned(), wanted);
             let losing = hide_keys(&mut stack, &present, is_from_token, &BTreeSet::new());
-            let label = SpecView(&stack.services["shop_web"]).find_label(API_LABEL);
+            let label = stack.services["shop_web"].find_label(API_LABEL);
             assert_eq!(
                 (label, !losing.is_empty()),
                 (expected, loses),

@@ -2,14 +2,12 @@
 
 use std::collections::BTreeSet;
 
-use serde_json::Value;
 use swarmer_core::model::{Change, ClusterStatus, Event, Subject};
 
 use super::visibility::stack_of;
 use crate::facts;
 use crate::services::registrator::claimed_names;
-use crate::spec::json::items;
-use crate::spec::views::spec_of;
+use crate::spec::Service;
 
 /// The facts of a node's report that such a token sees. The others name services and volumes of other stacks.
 const PUBLIC_FACTS: [&str; 6] = [
@@ -32,12 +30,12 @@ pub struct OwnObjects {
 
 impl OwnObjects {
     /// `services` is Docker's list of services.
-    pub fn of(stacks: &[String], services: &Value) -> Self {
+    pub fn of(stacks: &[String], services: &[Service]) -> Self {
         let mut own = Self {
             stacks: stacks.iter().cloned().collect(),
             ..Self::default()
         };
-        for spec in items(services).map(spec_of) {
+        for spec in services.iter().map(Service::spec) {
             if stack_of(spec).is_some_and(|stack| own.stacks.contains(stack)) {
                 own.services.extend(claimed_names(spec).map(str::to_owned));
             }
@@ -105,7 +103,10 @@ mod tests {
             "Labels": { STACK_LABEL: "wiki" },
             "TaskTemplate": { "ContainerSpec": { "Env": variables } },
         });
-        let own = OwnObjects::of(&["wiki".to_owned()], &json!([{ "Spec": spec }]));
+        let own = OwnObjects::of(
+            &["wiki".to_owned()],
+            &vec![Service(json!({ "Spec": spec }))],
+        );
         assert_eq!(Vec::from_iter(&own.services), ["pages", "wiki_web"]);
     }
 
@@ -113,7 +114,10 @@ mod tests {
     fn t11_a_limited_token_sees_only_the_events_of_its_services_and_of_the_nodes() {
         let service =
             |stack, name| json!({ "Spec": { "Name": name, "Labels": { STACK_LABEL: stack } } });
-        let services = json!([service("wiki", "wiki_db"), service("hr", "hr_db")]);
+        let services = vec![
+            Service(service("wiki", "wiki_db")),
+            Service(service("hr", "hr_db")),
+        ];
         let own = OwnObjects::of(&["wiki".to_owned()], &services);
         let text = Change::Reported {
             what: "hr_db has moved".to_owned(),

@@ -3,11 +3,10 @@
 use serde_json::{Value, json};
 
 use crate::spec::credentials::is_credential;
-use crate::spec::json::{container_spec, entries, items, items_mut, string};
+use crate::spec::json::{container_spec, entries, items_mut, string};
 use crate::spec::mask::{HIDDEN, PUBLIC_LABELS, Secrets, mask_urls};
 use crate::spec::one_off::RUN_STACK_LABEL;
-use crate::spec::task::masked_error;
-use crate::spec::views::{SpecView, both_specs, spec_of};
+use crate::spec::{Service, Spec, Task};
 
 /// Fields of responses whose text comes from containers, checks or Docker, and may quote a secret.
 const FREE_TEXT_FIELDS: &str = "Output Notes What output evidence problem cause seen what decided error reason \
@@ -26,8 +25,7 @@ const HIDDEN_IN_SPEC: [&str; 4] = [
 ];
 
 /// The stack of a service or of a run, from its labels.
-pub fn stack_of(spec: &Value) -> Option<&str> {
-    let spec = SpecView(spec);
+pub fn stack_of(spec: &Spec) -> Option<&str> {
     spec.stack().or_else(|| spec.find_label(RUN_STACK_LABEL))
 }
 
@@ -41,17 +39,20 @@ pub struct Mask {
 }
 
 impl Mask {
-    /// `services` is Docker's list of services. A deployer's mask has only its own stack's values, because it
-    /// could otherwise print guesses and watch which ones are masked.
-    pub fn of_stacks(is_visible: impl Fn(Option<&str>) -> bool, services: &Value) -> Self {
-        let specs = items(services).flat_map(both_specs);
+    /// `services` is `None` if Docker has not listed them. A deployer's mask has only its own stack's values, because
+    /// it could otherwise print guesses and watch which ones are masked.
+    pub fn of_stacks(
+        is_visible: impl Fn(Option<&str>) -> bool,
+        services: Option<&[Service]>,
+    ) -> Self {
+        let specs = services.into_iter().flatten().flat_map(Service::both_specs);
         let mut secrets = Secrets::default();
         for spec in specs.filter(|spec| is_visible(stack_of(spec))) {
             secrets.add(spec, container_spec(spec));
         }
         Self {
             secrets,
-            hides_output: !services.is_array(),
+            hides_output: services.is_none(),
         }
     }
 
@@ -139,7 +140,7 @@ fn hide(value: &mut Value) {
 }
 
 /// Masks all environment values, commands, options and most labels in a service's specification.
-pub fn mask_spec(spec: &mut Value) {
+pub fn mask_spec(spec: &mut Spec) {
     for path in ["/Labels", "/TaskTemplate/ContainerSpec/Labels"] {
         let labels = spec.pointer_mut(path).and_then(Value::as_object_mut);
         for (name, value) in labels.into_iter().flatten() {
@@ -182,23 +183,23 @@ pub fn mask_spec(spec: &mut Value) {
 }
 
 /// A service of Docker's list with a masked specification. It keeps the labels with which Swarmer records its state.
-pub fn masked_service(service: &Value) -> Value {
-    let mut spec = spec_of(service).clone();
+pub fn masked_service(service: &Service) -> Value {
+    let mut spec = service.spec().clone();
     mask_spec(&mut spec);
-    for (name, value) in entries(SpecView(spec_of(service)).labels()) {
+    for (name, value) in entries(service.spec().labels()) {
         if name.starts_with("swarmer:") {
-            SpecView::set_label(&mut spec, name, value.clone());
+            spec.set_label(name, value.clone());
         }
     }
     json!({ "ID": service["ID"], "Version": service["Version"], "Spec": spec })
 }
 
 /// A task of Docker's list without its specification.
-pub fn masked_task(task: &Value) -> Value {
+pub fn masked_task(task: &Task) -> Value {
     let fields = "ID CreatedAt ServiceID Slot NodeID Status DesiredState".split(' ');
     let mut masked: Value = fields.map(|name| (name, task[name].clone())).collect();
     if task["Status"]["Err"].is_string() {
-        masked["Status"]["Err"] = masked_error(task).into();
+        masked["Status"]["Err"] = task.masked_error().into();
     }
     masked
 }

@@ -11,7 +11,6 @@ use super::verdict::Verdict;
 use crate::risks::BACKUP_FAILED;
 use crate::spec::pins::ServiceVolumes;
 use crate::spec::stack::Stack;
-use crate::spec::views::SpecView;
 use crate::stacks::stack_changes::{Act, ServiceChanges, StackPlan};
 use crate::volumes::{PlannedService, Volume, VolumeJobKind, VolumeRequest, Volumes};
 
@@ -127,7 +126,7 @@ impl NewDeploy<'_> {
             return service.changes.iter().any(|change| change.key == ["image"]);
         }
         let spec = self.stack.services.get(&service.name);
-        let image = spec.map(|spec| SpecView(spec).image());
+        let image = spec.map(|spec| spec.image());
         let last = self.history.ran_before(u64::MAX);
         image != (last.and_then(|deploy| deploy.images.get(&service.name))).map(String::as_str)
     }

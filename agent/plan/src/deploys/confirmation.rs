@@ -6,27 +6,28 @@
 use std::collections::BTreeSet;
 
 use super::rollout::{Failure, RolloutStep};
-use crate::spec::task::{TaskState, TaskView};
-use crate::spec::views::ServiceView;
-use crate::stacks::observation::Observation;
+use crate::spec::Task;
+use crate::spec::task::TaskState;
+use crate::stacks::observation::{Observation, ObservedTask};
 
 /// The container of a task that Swarm wants to run, and lists as running.
 pub struct Container<'o> {
     service: &'o str,
-    task: TaskView<'o>,
+    task: ObservedTask<'o>,
 }
 
 impl<'o> Container<'o> {
     /// Returns the containers of the services whose names `is_chosen` accepts.
     pub fn all(observation: &'o Observation, is_chosen: impl Fn(&str) -> bool) -> Vec<Self> {
-        let containers = observation.services.iter().flat_map(|json| {
-            let service = ServiceView(json).name();
-            let tasks = observation.tasks_of(json);
-            tasks.map(move |task| Self { service, task })
+        let containers = observation.services.iter().flat_map(|service| {
+            observation.tasks_of(service).map(|task| Self {
+                service: service.name(),
+                task,
+            })
         });
-        let runs = |task: TaskView<'_>| task.is_wanted() && task.state() == TaskState::Running;
+        let runs = |task: &Task| task.is_wanted() && task.state() == TaskState::Running;
         let chosen =
-            containers.filter(|container| is_chosen(container.service) && runs(container.task));
+            containers.filter(|container| is_chosen(container.service) && runs(&container.task));
         chosen.collect()
     }
 
@@ -70,13 +71,16 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+    use crate::spec::{Node, Service};
 
     #[test]
     fn a_deploy_waits_for_the_wanted_containers_of_its_own_services_until_its_deadline() {
-        let service = |name| json!({ "ID": name, "Spec": { "Name": name } });
+        let service = |name| Service(json!({ "ID": name, "Spec": { "Name": name } }));
         let task = |service, id, wanted, state| {
             let status = json!({ "State": state, "ContainerStatus": { "ContainerID": id } });
-            json!({ "ID": "t", "ServiceID": service, "NodeID": "n", "DesiredState": wanted, "Status": status })
+            Task(
+                json!({ "ID": "t", "ServiceID": service, "NodeID": "n", "DesiredState": wanted, "Status": status }),
+            )
         };
         let observation = Observation {
             services: vec![service("web"), service("orphan")],
@@ -86,7 +90,9 @@ mod tests {
                 task("web", "done", "running", "complete"),
                 task("web", "new", "running", "running"),
             ],
-            nodes: vec![json!({ "ID": "n", "Description": { "Hostname": "s1" } })],
+            nodes: vec![Node(
+                json!({ "ID": "n", "Description": { "Hostname": "s1" } }),
+            )],
             ..Observation::default()
         };
         let containers = Container::all(&observation, |name| name == "web");

@@ -13,13 +13,11 @@
 use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
 
-use serde_json::Value;
-
 use super::super::stacks::observation::Observation;
 use crate::spec::labels::FINISHED_LABEL;
 use crate::spec::stack::{Condition, Stack};
-use crate::spec::task::{TaskState, TaskView};
-use crate::spec::views::{ServiceView, SpecView, spec_of};
+use crate::spec::task::TaskState;
+use crate::spec::{Service, Spec, Task};
 use crate::stacks::stack_changes::{Act, StackPlan};
 
 /// Services that 0.3.0 deployed lack this label, so they are always restarted.
@@ -33,49 +31,48 @@ const EXIT_CODE: &str = "exit:";
 /// The exit codes of a container that Docker could not start, or that a signal has ended.
 const INTERRUPTED: RangeInclusive<i64> = 128..=159;
 
-pub fn is_finished(spec: &Value) -> bool {
-    SpecView(spec).has_label(FINISHED_LABEL) && SpecView(spec).replicas() == Some(0)
+pub fn is_finished(spec: &Spec) -> bool {
+    spec.has_label(FINISHED_LABEL) && spec.replicas() == Some(0)
 }
 
 /// The exit code of a finished service whose command has failed.
-pub fn failure_code(spec: &Value) -> Option<i64> {
-    let label = SpecView(spec).label(FINISHED_LABEL);
+pub fn failure_code(spec: &Spec) -> Option<i64> {
+    let label = spec.label(FINISHED_LABEL);
     let code = label.strip_prefix(EXIT_CODE)?.parse().ok();
     code.filter(|_| is_finished(spec))
 }
 
-pub fn set_finished(spec: &mut Value, failure_code: Option<i64>) {
+pub fn set_finished(spec: &mut Spec, failure_code: Option<i64>) {
     let label = failure_code.map_or("true".to_owned(), |code| format!("{EXIT_CODE}{code}"));
-    SpecView::set_label(spec, FINISHED_LABEL, label);
-    SpecView::set_replicas(spec, 0);
+    spec.set_label(FINISHED_LABEL, label);
+    spec.set_replicas(0);
     set_may_finish(spec, false);
 }
 
-fn has_may_finish(spec: &Value) -> bool {
-    SpecView(spec).has_label(MAY_FINISH)
+fn has_may_finish(spec: &Spec) -> bool {
+    spec.has_label(MAY_FINISH)
 }
 
-fn set_may_finish(spec: &mut Value, may_finish: bool) {
+fn set_may_finish(spec: &mut Spec, may_finish: bool) {
     if may_finish {
-        SpecView::set_label(spec, MAY_FINISH, "true");
+        spec.set_label(MAY_FINISH, "true");
     } else {
-        SpecView::remove_label(spec, MAY_FINISH);
+        spec.remove_label(MAY_FINISH);
     }
 }
 
 /// Whether the service has finished since a deploy was planned with the specification `wanted`.
-pub fn has_finished_meanwhile(present: &Value, wanted: &Value) -> bool {
+pub fn has_finished_meanwhile(present: &Spec, wanted: &Spec) -> bool {
     is_finished(present) && has_may_finish(wanted)
 }
 
 /// Whether an exit of this service may still mean that it has finished. `now` is in Unix milliseconds.
-pub fn is_watched(service: &Value, now: u64) -> bool {
-    has_may_finish(spec_of(service))
-        && now.saturating_sub(ServiceView(service).updated()) < FINISHES_WITHIN
+pub fn is_watched(service: &Service, now: u64) -> bool {
+    has_may_finish(service.spec()) && now.saturating_sub(service.updated()) < FINISHES_WITHIN
 }
 
 /// Whether the task has ended in a way that finishes a command. `restart: on-failure` asks for further attempts.
-pub fn ends_command(task: TaskView<'_>) -> bool {
+pub fn ends_command(task: &Task) -> bool {
     let is_own_code = |code| code > 0 && !INTERRUPTED.contains(&code);
     match task.state() {
         TaskState::Complete => true,
@@ -98,11 +95,11 @@ pub struct Exit {
 }
 
 /// The exit of the service's last task, if it ends a command and no other task has started since.
-pub fn last_exit(observation: &Observation, service: &Value) -> Option<Exit> {
+pub fn last_exit(observation: &Observation, service: &Service) -> Option<Exit> {
     let tasks = observation.tasks_of(service);
     let started = tasks.filter(|task| task.has_ended() || task.state().is_started());
     let last = started.max_by_key(|task| task.created())?;
-    (ends_command(last) && last.is_current(service)).then(|| Exit {
+    (ends_command(&last) && last.is_current(service)).then(|| Exit {
         node: last.node_id().to_owned(),
         container: last.container_id().to_owned(),
         lifetime: last.lifetime(),
@@ -110,32 +107,31 @@ pub fn last_exit(observation: &Observation, service: &Value) -> Option<Exit> {
 }
 
 /// The newest task of the service's present version that [`ends_command`].
-pub fn ended_task<'o>(observation: &'o Observation, service: &'o Value) -> Option<TaskView<'o>> {
+pub fn ended_task<'o>(observation: &'o Observation, service: &'o Service) -> Option<&'o Task> {
     let tasks = observation.tasks_of(service);
-    let ended = tasks.filter(|task| ends_command(*task) && task.is_current(service));
-    ended.max_by_key(|task| task.created())
+    let ended = tasks.filter(|task| ends_command(task) && task.is_current(service));
+    Some(ended.max_by_key(|task| task.created())?.task)
 }
 
 /// The exit that finishes a service after its deploy, unless the container was stopped.
-pub fn late_exit(observation: &Observation, service: &Value) -> Option<Exit> {
-    let spec = spec_of(service);
+pub fn late_exit(observation: &Observation, service: &Service) -> Option<Exit> {
+    let spec = service.spec();
     let may_finish = has_may_finish(spec) && is_single_command(spec);
     last_exit(observation, service).filter(|_| may_finish)
 }
 
 /// Whether Swarm still wants to run a task of a finished service.
-pub fn has_stray_task(observation: &Observation, service: &Value) -> bool {
-    is_finished(spec_of(service)) && observation.tasks_of(service).any(|task| task.is_wanted())
+pub fn has_stray_task(observation: &Observation, service: &Service) -> bool {
+    is_finished(service.spec()) && observation.tasks_of(service).any(|task| task.is_wanted())
 }
 
 /// Whether the service has one replica, and neither ports nor a host name.
-fn is_single_command(spec: &Value) -> bool {
-    let spec = SpecView(spec);
+fn is_single_command(spec: &Spec) -> bool {
     spec.replicas_or_one() == Some(1) && !spec.is_public()
 }
 
 /// Whether nothing in the stack's definition shows that the service is a server.
-fn looks_like_command(stack: &Stack, name: &str, spec: &Value) -> bool {
+fn looks_like_command(stack: &Stack, name: &str, spec: &Spec) -> bool {
     let mut conditions = stack.depends_on.values().filter_map(|all| all.get(name));
     is_single_command(spec) && !conditions.any(|condition| *condition == Condition::Healthy)
 }
@@ -143,12 +139,12 @@ fn looks_like_command(stack: &Stack, name: &str, spec: &Value) -> bool {
 /// Carries the label [`MAY_FINISH`] over, so that it is no change. A service loses the label if it is not among the
 /// `candidates` any more, as after `restart: always` was added. A rollback's definition has the label itself.
 pub fn keep_labels(stack: &mut Stack, candidates: &BTreeSet<String>, present: &Observation) {
-    let keeps = |(name, spec): &(&String, &Value)| {
+    let keeps = |(name, spec): &(&String, &Spec)| {
         (candidates.contains(*name) || has_may_finish(spec))
             && looks_like_command(stack, name, spec)
             && present
                 .service(name)
-                .is_some_and(|service| has_may_finish(spec_of(service)))
+                .is_some_and(|service| has_may_finish(service.spec()))
     };
     let kept = stack.services.iter().filter(keeps);
     let kept: BTreeSet<String> = kept.map(|(name, _)| name.clone()).collect();
@@ -166,15 +162,15 @@ pub fn may_finish(
     now: u64,
     has_succeeded: impl Fn(&str) -> bool,
 ) -> BTreeSet<String> {
-    let has_served = |name: &str, service: &Value| {
+    let has_served = |name: &str, service: &Service| {
         let tasks = || present.tasks_of(service);
         // A slow command may fail after its deploy has succeeded. Its corrected version must still run only once.
-        let has_failed = has_may_finish(spec_of(service))
+        let has_failed = has_may_finish(service.spec())
             && tasks().any(|task| task.state() == TaskState::Failed && task.is_current(service));
         let runs_long = tasks().any(|task| {
             task.state() == TaskState::Running && task.unchanged_for(now) > SERVER_AFTER
         });
-        has_succeeded(name) && !is_finished(spec_of(service)) && !has_failed || runs_long
+        has_succeeded(name) && !is_finished(service.spec()) && !has_failed || runs_long
     };
     let services = stack.services.iter().filter(|(name, spec)| {
         candidates.contains(*name)
@@ -189,7 +185,7 @@ pub fn may_finish(
 /// Runs before the stack is compared with the Swarm, so that an unchanged service stays finished.
 pub fn before_plan(stack: &mut Stack, may_finish: &BTreeSet<String>, present: &Observation) {
     for (name, spec) in &mut stack.services {
-        if let Some(present) = present.service(name).map(spec_of)
+        if let Some(present) = present.service(name).map(Service::spec)
             && is_finished(present)
             && may_finish.contains(name)
         {
@@ -209,8 +205,8 @@ pub fn after_plan(stack: &mut Stack, may_finish: &BTreeSet<String>, plan: &mut S
         };
         set_may_finish(spec, may_finish.contains(&planned.name));
         if is_finished(spec) {
-            SpecView::set_replicas(spec, 1);
-            SpecView::remove_label(spec, FINISHED_LABEL);
+            spec.set_replicas(1);
+            spec.remove_label(FINISHED_LABEL);
             "The service had finished, and runs again.".clone_into(&mut planned.how);
         }
     }
@@ -224,35 +220,35 @@ mod tests {
     use crate::deploys::rollout::Goal;
     use crate::stacks::stack_changes::service_changes;
 
-    fn spec(image: &str) -> Value {
-        json!({
+    fn spec(image: &str) -> Spec {
+        Spec(json!({
             "Name": "seed",
             "Labels": {},
             "Mode": { "Replicated": { "Replicas": 1 } },
             "TaskTemplate": { "ContainerSpec": { "Image": image } },
-        })
+        }))
     }
 
-    fn finished(image: &str) -> Value {
+    fn finished(image: &str) -> Spec {
         let mut spec = spec(image);
         set_finished(&mut spec, None);
         spec
     }
 
-    fn labelled(image: &str) -> Value {
+    fn labelled(image: &str) -> Spec {
         let mut spec = spec(image);
         set_may_finish(&mut spec, true);
         spec
     }
 
-    fn situation(wanted: Value, present: Option<&Value>) -> (Stack, Observation) {
+    fn situation(wanted: Spec, present: Option<&Spec>) -> (Stack, Observation) {
         let stack = Stack {
             services: [("seed".to_owned(), wanted)].into(),
             ..Stack::default()
         };
         let observation = Observation {
             services: present
-                .map(|spec| json!({ "Spec": spec }))
+                .map(|spec| Service(json!({ "Spec": spec })))
                 .into_iter()
                 .collect(),
             ..Observation::default()
@@ -341,11 +337,11 @@ mod tests {
             ("any", 0, false),
             ("on-failure", 1, false),
         ] {
-            let task = json!({
+            let task = Task(json!({
                 "Spec": { "RestartPolicy": { "Condition": condition } },
                 "Status": { "State": "failed", "ContainerStatus": { "ExitCode": code } },
-            });
-            let ends = ends_command(TaskView::of(&task));
+            }));
+            let ends = ends_command(&task);
             assert_eq!(ends, expected, "{condition} {code}");
         }
     }
@@ -353,10 +349,10 @@ mod tests {
     fn add_tasks(observation: &mut Observation, states: &[&str]) {
         let template = &observation.services[0]["Spec"]["TaskTemplate"];
         let tasks = states.iter().enumerate().map(|(second, state)| {
-            json!({
+            Task(json!({
                 "CreatedAt": format!("2026-01-01T00:00:0{second}Z"), "Spec": template,
                 "Status": { "State": state, "ContainerStatus": { "ContainerID": "c" } },
-            })
+            }))
         });
         observation.tasks = tasks.collect();
     }

@@ -7,16 +7,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
 use swarmer_core::config::Secret;
 use swarmer_core::state::Record;
 
 use crate::policy::repository;
-use crate::spec::image_copy::original_of;
-use crate::spec::job_labels::is_template;
 use crate::spec::pins::Tasks;
-use crate::spec::task::TaskView;
-use crate::spec::views::{ServiceView, SpecView};
+use crate::spec::{Service, Spec, Task};
 
 /// One record per stack, named after the stack.
 pub const LOGINS: Record<SealedLogins> = Record::new("registry-logins/");
@@ -38,12 +34,12 @@ pub struct Logins {
     pub outdated: BTreeSet<String>,
 }
 
-pub fn repository_of(spec: &Value) -> String {
-    repository(&original_of(spec))
+pub fn repository_of(spec: &Spec) -> String {
+    repository(&spec.original_image())
 }
 
 impl Logins {
-    pub fn get(&self, spec: &Value) -> Option<&str> {
+    pub fn get(&self, spec: &Spec) -> Option<&str> {
         self.by_repository
             .get(&repository_of(spec))
             .map(Secret::expose)
@@ -54,7 +50,7 @@ impl Logins {
         &mut self,
         repository: &str,
         login: &str,
-        services: impl Iterator<Item = &'s Value>,
+        services: impl Iterator<Item = &'s Spec>,
     ) {
         let before = self
             .by_repository
@@ -62,7 +58,7 @@ impl Logins {
         if before.is_some_and(|before| before.expose() != login) {
             let users = services.filter(|spec| repository_of(spec) == repository);
             self.outdated
-                .extend(users.map(|spec| SpecView(spec).name().to_owned()));
+                .extend(users.map(|spec| spec.name().to_owned()));
         }
     }
 }
@@ -131,19 +127,19 @@ pub enum Refresh {
 impl Refresh {
     /// Swarm keeps a running task if only the login has changed, or only the constraints, but not if both have.
     /// `service` and `tasks` are as Docker lists them.
-    pub fn of(service: &Value, tasks: &[Value]) -> Self {
-        let spec = ServiceView(service).spec();
+    pub fn of(service: &Service, tasks: &[Task]) -> Self {
+        let spec = service.spec();
         let summary = Tasks::of(service, tasks);
         let alive = || {
-            let own = TaskView::all_of(tasks, service);
+            let own = service.tasks_in(tasks);
             own.filter(|task| task.is_wanted() && task.state().is_started())
         };
         let is_job = spec.replicas().is_none() && !spec.is_global();
         let is_short = (alive().count() as u64) < spec.replicas().unwrap_or(1);
-        if is_job || is_template(spec.0) || spec.may_end() && is_short {
+        if is_job || spec.is_job_template() || spec.may_end() && is_short {
             return Self::Needless;
         }
-        let differs = |task: TaskView| {
+        let differs = |task: &Task| {
             let parts = [
                 "ContainerSpec",
                 "Placement",
@@ -170,8 +166,8 @@ mod tests {
 
     use super::*;
 
-    fn spec(name: &str, image: &str) -> Value {
-        json!({ "Name": name, "TaskTemplate": { "ContainerSpec": { "Image": image } } })
+    fn spec(name: &str, image: &str) -> Spec {
+        Spec(json!({ "Name": name, "TaskTemplate": { "ContainerSpec": { "Image": image } } }))
     }
 
     #[test]
@@ -243,11 +239,11 @@ mod tests {
             (&job, "any", &[], "running", Refresh::Needless),
         ] {
             let spec = json!({ "Mode": mode, "TaskTemplate": template(restart, constraints) });
-            let task = json!({
+            let task = Task(json!({
                 "ServiceID": "s", "DesiredState": "running", "Status": { "State": state },
                 "Spec": template(restart, &[]),
-            });
-            let found = Refresh::of(&json!({ "ID": "s", "Spec": spec }), &[task]);
+            }));
+            let found = Refresh::of(&Service(json!({ "ID": "s", "Spec": spec })), &[task]);
             assert_eq!(found, expected, "{spec} {state}");
         }
     }

@@ -2,27 +2,25 @@
 
 use std::collections::BTreeSet;
 
-use crate::spec::pins::has_data;
 use crate::spec::stack::Stack;
 use crate::spec::task::TaskState;
-use crate::spec::views::{ServiceView, spec_of};
 use crate::stacks::observation::Observation;
 
 /// Rule D4: a sentence for each running job that a deploy must not interrupt. `changed` has the services that the
 /// deploy writes or removes. A job may use any database of its stack, whatever its `depends_on` says.
 pub fn waits(stack: &Stack, present: &Observation, changed: &BTreeSet<&str>) -> Vec<String> {
     let mut services = changed.iter().filter_map(|name| present.service(name));
-    let changes_data = services.any(|service| has_data(spec_of(service)));
+    let changes_data = services.any(|service| service.spec().has_data());
     let waits = present.services.iter().filter_map(|service| {
-        let name = ServiceView(service).name();
-        let is_job = !ServiceView(service).job_status().is_null() || stack.is_awaited(name);
+        let name = service.name();
+        let is_job = !service.job_status().is_null() || stack.is_awaited(name);
         let is_running = present.tasks_of(service).any(|task| {
             let has_begun = task.state() == TaskState::Preparing || task.state().is_started();
             task.is_wanted() && task.is_on_ready_node() && has_begun
         });
         let is_affected = changes_data || stack.with_dependencies(name).iter().any(|dependency| changed.contains(dependency.as_str()));
         (is_job && is_running && is_affected).then(|| {
-            let stop = if ServiceView(service).job_status().is_null() { "stop" } else { "job stop" };
+            let stop = if service.job_status().is_null() { "stop" } else { "job stop" };
             format!("the deploy waits until the running job {name} has ended. If the job hangs, end it with `swarmer {stop} {name}`")
         })
     });
@@ -45,6 +43,7 @@ mod tests {
 
     use super::*;
     use crate::spec::stack::Condition;
+    use crate::spec::{Node, Service, Task};
 
     #[test]
     fn d4_a_deploy_waits_for_a_running_job_that_it_could_interrupt() {
@@ -68,13 +67,13 @@ mod tests {
         ] {
             let present = Observation {
                 services: vec![
-                    json!({ "ID": "m", "Spec": { "Name": "migrate" }, "JobStatus": {} }),
-                    json!({ "ID": "d", "Spec": { "Name": "db", "TaskTemplate": volume } }),
+                    Service(json!({ "ID": "m", "Spec": { "Name": "migrate" }, "JobStatus": {} })),
+                    Service(json!({ "ID": "d", "Spec": { "Name": "db", "TaskTemplate": volume } })),
                 ],
-                tasks: vec![
+                tasks: vec![Task(
                     json!({ "ServiceID": "m", "NodeID": "s1", "Status": { "State": state } }),
-                ],
-                nodes: vec![json!({ "ID": "s1", "Status": { "State": "ready" } })],
+                )],
+                nodes: vec![Node(json!({ "ID": "s1", "Status": { "State": "ready" } }))],
                 ..Observation::default()
             };
             let found = waits(&stack, &present, &[changed].into());

@@ -10,14 +10,13 @@ use swarmer_core::model::REGISTRY_SERVICE;
 use swarmer_core::state::Record;
 
 use super::inputs::{Commit, ProjectInputs};
+use crate::spec::Spec;
 use crate::spec::choices::{Choices, ImageFacts};
-use crate::spec::host_data::host_directories;
 use crate::spec::image::ImageRef;
 use crate::spec::json::items;
 use crate::spec::labels::STACK_LABEL;
-use crate::spec::pins::{ServiceVolumes, has_data};
+use crate::spec::pins::ServiceVolumes;
 use crate::spec::stack::Stack;
-use crate::spec::views::SpecView;
 use crate::stacks::stack_changes::{Act, StackPlan, StackProblem, name_in_file};
 
 /// One record per stack, named after the stack. It outlives the stack's services, as the stack's data does.
@@ -55,10 +54,10 @@ pub struct ProjectRecord {
 
 impl ProjectRecord {
     /// Those of the `present` services that have data, and have not been edited since version 0.3.0 deployed them.
-    pub fn unedited<'s>(&self, present: impl Iterator<Item = &'s Value>) -> BTreeSet<String> {
+    pub fn unedited<'s>(&self, present: impl Iterator<Item = &'s Spec>) -> BTreeSet<String> {
         let names = present
-            .filter(|spec| has_data(spec))
-            .map(|spec| SpecView(spec).name().to_owned());
+            .filter(|spec| spec.has_data())
+            .map(|spec| spec.name().to_owned());
         names.filter(|name| !self.edited.contains(name)).collect()
     }
 
@@ -270,11 +269,11 @@ pub fn is_in_cluster_registry(image: &str) -> bool {
 }
 
 /// The local volumes that these services mount and that the stack has declared. External volumes are left out.
-pub fn own_volumes<'s>(stack: &str, specs: impl Iterator<Item = &'s Value>) -> BTreeSet<String> {
+pub fn own_volumes<'s>(stack: &str, specs: impl Iterator<Item = &'s Spec>) -> BTreeSet<String> {
     let mut volumes = BTreeSet::new();
     for spec in specs {
         let local = ServiceVolumes::of("", spec).mounts;
-        let mounts = SpecView(spec).mounts();
+        let mounts = spec.mounts();
         let own = mounts.filter(|mount| mount.labels()[STACK_LABEL] == stack);
         let own = own.map(|mount| mount.source().to_owned());
         volumes.extend(own.filter(|name| local.contains(name)));
@@ -287,12 +286,12 @@ pub fn own_volumes<'s>(stack: &str, specs: impl Iterator<Item = &'s Value>) -> B
 pub fn orphan_problems(
     stack: &Stack,
     orphans: Option<&BTreeSet<String>>,
-    present: &BTreeMap<String, Value>,
+    present: &BTreeMap<String, Spec>,
     plan: &StackPlan,
 ) -> Vec<StackProblem> {
     let short = |name: &str| name_in_file(name, &stack.name).unwrap_or(name).to_owned();
-    let writes = |spec: Option<&Value>| {
-        let spec = spec.unwrap_or(&Value::Null);
+    let writes = |spec: Option<&Spec>| {
+        let spec = spec.unwrap_or(Spec::MISSING);
         let service = ServiceVolumes::of("", spec);
         // `swarmer up` marks a volume as shared by itself, and knows nothing of the orphan then.
         let volumes = service
@@ -300,7 +299,7 @@ pub fn orphan_problems(
             .iter()
             .filter(|volume| orphans.is_some() || !service.shared.contains(*volume));
         let volumes = volumes.map(|volume| format!("volume {volume}"));
-        let paths = host_directories(spec).into_iter().map(str::to_owned);
+        let paths = spec.host_directories().into_iter().map(str::to_owned);
         volumes.chain(paths).collect::<BTreeSet<String>>()
     };
     let left = plan
@@ -407,14 +406,14 @@ pub fn validate(stack: &Stack, name: &str) -> Result<(), String> {
     Ok(())
 }
 
-fn validate_service(name: &str, spec: &Value, stack: &str) -> Result<(), String> {
-    if SpecView(spec).name() != name || name_in_file(name, stack).is_none() {
+fn validate_service(name: &str, spec: &Spec, stack: &str) -> Result<(), String> {
+    if spec.name() != name || name_in_file(name, stack).is_none() {
         return Err(format!("must have the Name {stack}_SERVICE"));
     }
-    if SpecView(spec).labels()[STACK_LABEL] != stack {
+    if spec.labels()[STACK_LABEL] != stack {
         return Err(format!("lacks the label {STACK_LABEL}={stack}"));
     }
-    if SpecView(spec).image().is_empty() {
+    if spec.image().is_empty() {
         return Err("has no image".to_owned());
     }
     let part = |path: &str| spec.pointer(path).filter(|value| !value.is_null());

@@ -3,17 +3,11 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
-use serde_json::Value;
-
 use super::super::stacks::observation::Observation;
-use crate::spec::job_labels::is_template;
-use crate::spec::job_runs::{completions, failed_run};
-use crate::spec::node::NodeView;
-use crate::spec::one_off::is_one_shot;
 use crate::spec::pins::{ServiceVolumes, label};
-use crate::spec::slow_stop;
-use crate::spec::task::{TaskState, TaskView};
-use crate::spec::views::{ServiceView, SpecView, spec_of};
+use crate::spec::task::TaskState;
+use crate::spec::{Service, slow_stop};
+use crate::stacks::observation::ObservedTask;
 /// How long a replica must run before it counts as stable, in milliseconds.
 pub(super) const STABLE: u64 = 5000;
 /// The same on a node whose agent is unreachable. If the whole node is dead, Swarm notices within this time.
@@ -51,7 +45,7 @@ pub(super) struct Readiness {
 }
 
 pub(super) struct Check<'c> {
-    pub(super) service: &'c Value,
+    pub(super) service: &'c Service,
     /// Whether another service waits for this one to complete.
     pub(super) is_awaited: bool,
     /// Whether this deploy has written the service.
@@ -61,7 +55,7 @@ pub(super) struct Check<'c> {
     /// The tasks that had stopped before the deploy began. Their errors are not this deploy's.
     pub(super) earlier_tasks: &'c BTreeSet<String>,
     /// How long a task is known to have been in its state, in milliseconds.
-    pub(super) observed_for: &'c dyn Fn(TaskView<'_>) -> u64,
+    pub(super) observed_for: &'c dyn Fn(ObservedTask) -> u64,
     /// In Unix milliseconds.
     pub(super) now: u64,
 }
@@ -70,9 +64,9 @@ pub(super) struct Check<'c> {
 struct Slot<'o> {
     stage: Stage,
     /// The present version's task that Swarm wants to run.
-    task: Option<TaskView<'o>>,
+    task: Option<ObservedTask<'o>>,
     /// The present version's tasks since the last one of another version, newest first.
-    history: Vec<TaskView<'o>>,
+    history: Vec<ObservedTask<'o>>,
     /// A task of another version is still meant to run.
     is_outdated: bool,
     /// Swarm will start no further task here.
@@ -88,7 +82,7 @@ impl Slot<'_> {
 
 impl<'c> Check<'c> {
     pub(super) fn is_job(&self) -> bool {
-        self.is_awaited || ServiceView(self.service).spec().is_job()
+        self.is_awaited || self.service.spec().is_job()
     }
 
     pub(super) fn run(&self, observation: &'c Observation) -> Readiness {
@@ -96,7 +90,7 @@ impl<'c> Check<'c> {
         let wanted = self.replicas().unwrap_or(slots.len().max(1));
         let count = |stage| slots.iter().filter(|slot| slot.stage >= stage).count();
         let is_outdated = slots.iter().any(|slot| slot.is_outdated);
-        let is_updating = ServiceView(self.service).is_updating() && !self.is_job();
+        let is_updating = self.service.is_updating() && !self.is_job();
         let is_reached = |stage: &Stage| {
             count(*stage) >= wanted && !is_outdated && !(*stage == Stage::Finished && is_updating)
         };
@@ -136,23 +130,23 @@ impl<'c> Check<'c> {
 
     /// `None` for the global modes.
     fn replicas(&self) -> Option<usize> {
-        let spec = spec_of(self.service);
-        let count = SpecView(spec).replicas_or_one();
-        usize::try_from(count.or_else(|| completions(spec))?).ok()
+        let spec = self.service.spec();
+        let count = spec.replicas_or_one();
+        usize::try_from(count.or_else(|| spec.completions())?).ok()
     }
 
     fn slots(&self, observation: &'c Observation) -> Vec<Slot<'c>> {
         let is_global = self.replicas().is_none();
-        let is_job_mode = !ServiceView(self.service).job_status().is_null();
-        let mut slots: BTreeMap<(u64, &str), Vec<TaskView<'_>>> = BTreeMap::new();
+        let is_job_mode = !self.service.job_status().is_null();
+        let mut slots: BTreeMap<(u64, &str), Vec<ObservedTask>> = BTreeMap::new();
         for task in observation.tasks_of(self.service) {
             // Swarm neither starts nor updates a global service's task on any other node.
-            let node = NodeView(task.node);
+            let node = task.node;
             let is_eligible =
-                || !node.is_down() && node.is_active() && task.node_qualifies(self.service);
+                || !node.is_down() && node.is_active() && node.qualifies(self.service);
             let is_ignored = task.desired_state() == TaskState::Remove
                 // Somebody has scaled a scheduled job by hand. Such a task says nothing about the job.
-                || task.has_ended() && is_template(spec_of(self.service))
+                || task.has_ended() && self.service.spec().is_job_template()
                 || is_global && !is_eligible()
                 || is_job_mode && !task.is_current(self.service);
             if !is_ignored {
@@ -164,20 +158,20 @@ impl<'c> Check<'c> {
         slots.into_values().map(|tasks| self.slot(tasks)).collect()
     }
 
-    fn slot(&self, mut tasks: Vec<TaskView<'c>>) -> Slot<'c> {
+    fn slot(&self, mut tasks: Vec<ObservedTask<'c>>) -> Slot<'c> {
         tasks.sort_by_cached_key(|task| Reverse(task.created()));
-        let is_current = |task: &TaskView<'_>| task.is_current(self.service);
-        let history: Vec<TaskView<'_>> = tasks.iter().copied().take_while(is_current).collect();
+        let is_current = |task: &ObservedTask| task.is_current(self.service);
+        let history: Vec<ObservedTask> = tasks.iter().copied().take_while(is_current).collect();
         let live = tasks.iter().copied();
         let live = live.filter(|task| task.is_active());
-        let (current, outdated): (Vec<TaskView<'_>>, Vec<TaskView<'_>>) =
+        let (current, outdated): (Vec<ObservedTask>, Vec<ObservedTask>) =
             live.partition(|task| is_current(task) && !self.has_old_ports(*task));
         let task = current.first().copied();
-        let is_complete = |task: &TaskView<'_>| task.state() == TaskState::Complete;
+        let is_complete = |task: &ObservedTask| task.state() == TaskState::Complete;
         let has_completed = if self.is_job() {
             history.iter().any(is_complete)
         } else {
-            is_one_shot(spec_of(self.service)) && history.first().is_some_and(is_complete)
+            self.service.spec().is_one_shot() && history.first().is_some_and(is_complete)
         };
         let stage = match task {
             _ if has_completed => Stage::Finished,
@@ -194,7 +188,7 @@ impl<'c> Check<'c> {
         }
     }
 
-    fn stage(&self, task: TaskView<'_>, history: &[TaskView<'_>]) -> Stage {
+    fn stage(&self, task: ObservedTask, history: &[ObservedTask]) -> Stage {
         let observed = (self.observed_for)(task);
         let mut crashes = history.iter();
         let crash =
@@ -220,26 +214,26 @@ impl<'c> Check<'c> {
     }
 
     /// Docker does not show a task's ports, but a task from before an unfinished change of ports has the old ones.
-    fn has_old_ports(&self, task: TaskView<'_>) -> bool {
-        let service = ServiceView(self.service);
+    fn has_old_ports(&self, task: ObservedTask) -> bool {
+        let service = self.service;
         ["updating", "paused"].contains(&service.update_state())
             && service.spec().endpoint() != service.previous_spec().endpoint()
             && task.created() < service.update_started()
     }
 
-    fn is_own(&self, task: TaskView<'_>) -> bool {
+    fn is_own(&self, task: ObservedTask) -> bool {
         !self.earlier_tasks.contains(task.id())
     }
 
     fn failure(&self, slots: &[Slot<'_>], wanted: usize) -> Option<&'static str> {
-        let update = ServiceView(self.service).update_state();
+        let update = self.service.update_state();
         let is_short = slots.iter().filter(|slot| !slot.is_abandoned).count() < wanted;
         let mut abandoned = slots.iter().filter(|slot| slot.is_abandoned);
         let is_own = |slot: &Slot<'_>| slot.history.first().is_some_and(|task| self.is_own(*task));
-        if is_short && abandoned.any(is_own) || failed_run(spec_of(self.service)).is_some() {
+        if is_short && abandoned.any(is_own) || self.service.spec().failed_run().is_some() {
             return Some("has failed, and Docker will not restart it");
         }
-        let is_overdue = |task: TaskView<'_>| {
+        let is_overdue = |task: ObservedTask| {
             task.state() == TaskState::Starting
                 && self
                     .start_limit
@@ -264,7 +258,7 @@ impl<'c> Check<'c> {
     }
 
     fn crashes(&self, slots: &[Slot<'_>]) -> usize {
-        let is_crash = |task: &&TaskView<'_>| {
+        let is_crash = |task: &&ObservedTask| {
             task.has_ended() && !task.was_cancelled() && self.error(**task).is_some()
         };
         slots
@@ -282,9 +276,9 @@ impl<'c> Check<'c> {
     ) -> Option<(String, String)> {
         let mut tasks = slots.iter().filter_map(|slot| slot.task);
         let task = tasks.find(|task| task.state() == TaskState::Pending)?;
-        let pins = ServiceVolumes::of("", spec_of(self.service)).pins;
+        let pins = ServiceVolumes::of("", self.service.spec()).pins;
         let has_node = |volume: &str| {
-            let mut nodes = observation.nodes.iter().map(NodeView);
+            let mut nodes = observation.nodes.iter();
             nodes.any(|node| node.has_label(label(volume)))
         };
         let volume = pins.iter().find(|volume| !has_node(volume))?;
@@ -294,10 +288,10 @@ impl<'c> Check<'c> {
         ))
     }
 
-    fn error(&self, task: TaskView<'_>) -> Option<String> {
+    fn error(&self, task: ObservedTask) -> Option<String> {
         let error = match (task.error(), task.state()) {
             _ if !self.is_own(task) => return None,
-            ("", TaskState::Complete) if !self.is_job() && !is_one_shot(spec_of(self.service)) => {
+            ("", TaskState::Complete) if !self.is_job() && !self.service.spec().is_one_shot() => {
                 "the service is not a job, but its container exited with code 0"
             }
             ("", _) | (_, TaskState::Running | TaskState::Complete) => return None,

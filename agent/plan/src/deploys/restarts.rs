@@ -2,15 +2,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use serde_json::Value;
-
 use super::Deploy;
 use super::verdict::Verdict;
-use crate::spec::job_labels::is_template;
+use crate::spec::Spec;
 use crate::spec::json::{container_spec, items, string};
-use crate::spec::pins::{ServiceVolumes, has_data};
+use crate::spec::pins::ServiceVolumes;
 use crate::spec::stack::{Condition, Stack};
-use crate::spec::views::{AttachmentView, ContainerSpecView, ServiceView, SpecView};
+use crate::spec::views::{AttachmentView, ContainerSpecView};
 use crate::stacks::observation::Observation;
 use crate::stacks::rollback::jobs;
 use crate::stacks::stack_changes::{Act, ServiceChanges, StackPlan, StackProblem, name_in_file};
@@ -92,8 +90,7 @@ impl Restarts<'_> {
 
     fn gets_new_tasks(&self, planned: &ServiceChanges) -> bool {
         let present = self.present.service(&planned.name);
-        let was_stopped =
-            present.is_some_and(|service| ServiceView(service).spec().replicas() == Some(0));
+        let was_stopped = present.is_some_and(|service| service.spec().replicas() == Some(0));
         let is_scaled = planned
             .changes
             .iter()
@@ -111,7 +108,7 @@ impl Restarts<'_> {
     ) -> Option<String> {
         let spec = stack.services.get(name)?;
         let is_job = jobs.contains(name);
-        let is_off = is_template(spec) || SpecView(spec).replicas() == Some(0);
+        let is_off = spec.is_job_template() || spec.replicas() == Some(0);
         if replaced.contains(name) || is_off || is_job && self.is_rollback {
             return None;
         }
@@ -132,7 +129,7 @@ impl Restarts<'_> {
                     && stack
                         .services
                         .get(*other)
-                        .is_some_and(|spec| !has_data(spec))
+                        .is_some_and(|spec| !spec.has_data())
             };
             let dependencies = stack
                 .depends_on
@@ -194,17 +191,17 @@ fn cached_backends(
     );
     let is_front = FRONT_NAMES.iter().any(|word| label.contains(word))
         || FRONT_DIRECTIVES.iter().any(|word| words.contains(*word));
-    let is_public = SpecView(spec).is_public();
+    let is_public = spec.is_public();
     let declared = stack.depends_on.get(name).filter(|all| !all.is_empty());
-    let is_named = |other: &Value| {
-        let mut aliases = SpecView(other).networks().flat_map(AttachmentView::aliases);
+    let is_named = |other: &Spec| {
+        let mut aliases = other.networks().flat_map(AttachmentView::aliases);
         aliases.any(|alias| words.contains(alias))
     };
     let mut others = stack.services.iter().filter(|(other, _)| *other != name);
     let is_opaque = is_public && declared.is_none() && !others.any(|(_, other)| is_named(other));
     let backends = stack.services.iter().filter(|(other, backend)| {
-        let moves = replaced.contains(*other) && SpecView(backend).endpoint_mode() == "dnsrr";
-        let is_server = !jobs.contains(*other) && !is_template(backend);
+        let moves = replaced.contains(*other) && backend.endpoint_mode() == "dnsrr";
+        let is_server = !jobs.contains(*other) && !backend.is_job_template();
         let is_declared = declared.is_some_and(|all| all.contains_key(*other));
         let volumes = ServiceVolumes::of(other, backend);
         let is_backend = if is_front {
@@ -214,7 +211,7 @@ fn cached_backends(
             is_declared && is_public && volumes.writes.is_subset(&volumes.shared)
         };
         // The restart of a database client with data of its own would cost more than it is likely to gain.
-        let may_restart = !has_data(spec) || is_front && is_public;
+        let may_restart = !spec.has_data() || is_front && is_public;
         moves
             && is_server
             && is_backend
@@ -225,14 +222,14 @@ fn cached_backends(
 }
 
 /// The last part of the image's repository, such as `nginx`.
-fn image_name(spec: &Value) -> &str {
-    let name = SpecView(spec).image().rsplit('/').next();
+fn image_name(spec: &Spec) -> &str {
+    let name = spec.image().rsplit('/').next();
     name.and_then(|name| name.split([':', '@']).next())
         .unwrap_or_default()
 }
 
 /// The words in a service's configuration files, variables and command.
-fn words(stack: &Stack, spec: &Value) -> BTreeSet<String> {
+fn words(stack: &Stack, spec: &Spec) -> BTreeSet<String> {
     let container = container_spec(spec);
     let files = ContainerSpecView(container).configs();
     let files = files.filter_map(|config| stack.configs.get(config.name()));

@@ -14,11 +14,10 @@ use self::reasons::{failure, missing, timeout, with_cause};
 use super::super::stacks::observation::Observation;
 use super::finished;
 use super::readiness::{Check, Readiness, STABLE, Stage};
-use crate::spec::image_copy::name_original;
 use crate::spec::stack::{Condition, Stack};
-use crate::spec::stopped::is_stopped;
-use crate::spec::task::{TaskState, TaskView};
-use crate::spec::views::{ServiceView, SpecView, spec_of};
+use crate::spec::task::TaskState;
+use crate::spec::{Service, Spec};
+use crate::stacks::observation::ObservedTask;
 
 /// A failure must last this long, in milliseconds. Services and tasks are listed by separate requests, so
 /// one observation can be inconsistent.
@@ -72,7 +71,7 @@ pub enum RolloutStep {
         is_last: bool,
     },
     /// This service has exited, and must not be restarted. The value is the service as observed.
-    Finish(Value),
+    Finish(Service),
     /// Docker has cancelled a task. Write this service again when it is due, even if it is unchanged, with this `ForceUpdate`.
     Resume(String, u64),
     /// With one sentence for each service that is not ready.
@@ -123,7 +122,7 @@ impl Goal {
         let rolled_back = stack
             .services
             .iter()
-            .filter(|(_, spec)| SpecView(spec).failure_action() == "rollback");
+            .filter(|(_, spec)| spec.failure_action() == "rollback");
         let off = stack.services.iter().filter(|(_, spec)| is_off(spec));
         Self {
             services: services.collect(),
@@ -181,7 +180,7 @@ impl Goal {
             off: self.off.clone(),
             ..Self::default()
         };
-        let age = |task: TaskView<'_>| {
+        let age = |task: ObservedTask| {
             if task.is_suspect {
                 0
             } else {
@@ -197,7 +196,7 @@ impl Goal {
         name: &str,
         observation: &Observation,
         now: u64,
-        observed_for: &dyn Fn(TaskView<'_>) -> u64,
+        observed_for: &dyn Fn(ObservedTask) -> u64,
     ) -> Option<(Readiness, bool)> {
         let mut conditions = self.services.values().filter_map(|all| all.get(name));
         let check = Check {
@@ -291,7 +290,7 @@ impl Rollout {
         {
             return RolloutStep::Finish(service.clone());
         }
-        let observed_for = |task: TaskView<'_>| {
+        let observed_for = |task: ObservedTask| {
             let since = self.states.get(task.id());
             since.map_or(0, |(_, since)| time.elapsed.saturating_sub(*since))
         };
@@ -408,7 +407,7 @@ impl Rollout {
         let (Some(found), Some(service)) = (found, observation.service(name)) else {
             return (failed(REMOVED_OUTSIDE, None), false);
         };
-        let is_rolled_back = ServiceView(service).update_state().starts_with("rollback");
+        let is_rolled_back = service.update_state().starts_with("rollback");
         if is_rolled_back && self.goal.updated.contains(name) {
             // The failed tasks are not of the service's present version any more.
             let tasks = observation.tasks_of(service);
@@ -420,7 +419,7 @@ impl Rollout {
             });
             return (failed("failed to update and was rolled back", cause), false);
         }
-        let spec = spec_of(service);
+        let spec = service.spec();
         if is_off(spec) && !finished::is_finished(spec) && !self.goal.off.contains(name) {
             return (failed(STOPPED_OUTSIDE, None), false);
         }
@@ -446,15 +445,15 @@ impl Rollout {
     }
 }
 
-fn is_off(spec: &Value) -> bool {
-    SpecView(spec).replicas() == Some(0) || is_stopped(spec)
+fn is_off(spec: &Spec) -> bool {
+    spec.replicas() == Some(0) || spec.is_stopped()
 }
 
 /// The task template without what an operator may change harmlessly: a restart, or the placement. An image
 /// and its copy count as the same.
-fn template(service: &Value) -> Value {
-    let mut spec = spec_of(service).clone();
-    name_original(&mut spec);
+fn template(service: &Service) -> Value {
+    let mut spec = service.spec().clone();
+    spec.name_original_image();
     let mut template = spec["TaskTemplate"].take();
     if let Some(keys) = template.as_object_mut() {
         keys.remove("ForceUpdate");

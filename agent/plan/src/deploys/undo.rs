@@ -2,14 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use serde_json::Value;
-
 use super::releases::Releases;
 use super::verdict::Verdicts;
 use super::{Changed, Deploy, History, Progress};
-use crate::spec::job_labels::is_template;
-use crate::spec::one_off::is_never_restarted;
-use crate::spec::pins::may_have_database;
+use crate::spec::Spec;
 use crate::spec::stack::Stack;
 use crate::stacks::rollback::{irreversible, jobs};
 use crate::stacks::stack_changes::{Act, StackPlan};
@@ -76,8 +72,9 @@ pub fn plan(
 /// For a rollback after compatible migrations: gives `target` the `running` version of each service that may be a
 /// database, or that would repeat its work. Returns those services.
 pub fn keep_databases(target: &mut Stack, mut running: Stack) -> BTreeSet<String> {
-    let stays =
-        |spec: &Value| !is_template(spec) && (may_have_database(spec) || is_never_restarted(spec));
+    let stays = |spec: &Spec| {
+        !spec.is_job_template() && (spec.may_have_database() || spec.is_never_restarted())
+    };
     let all = running.services.iter().chain(&target.services);
     let kept: BTreeSet<String> = all
         .filter(|(_, spec)| stays(spec))
@@ -188,7 +185,9 @@ mod tests {
             ("migrate", json!({ "Mode": { "ReplicatedJob": {} } })),
         ];
         let stack = Stack {
-            services: services.map(|(name, spec)| (name.to_owned(), spec)).into(),
+            services: services
+                .map(|(name, spec)| (name.to_owned(), Spec(spec)))
+                .into(),
             ..Stack::default()
         };
         let changes = [
@@ -301,7 +300,7 @@ mod tests {
         let release = |image: &str| {
             Stack { services: [("db", "/var/lib/db"), ("web", "/app/uploads")].map(|(name, target)| {
    let container = json!({ "Image": image, "Mounts": [{ "Type": "volume", "Source": name, "Target": target }] });
-   (name.to_owned(), json!({ "TaskTemplate": { "ContainerSpec": container } })) }).into(), ..Stack::default() }
+   (name.to_owned(), Spec(json!({ "TaskTemplate": { "ContainerSpec": container } }))) }).into(), ..Stack::default() }
         };
         let mut target = release("old");
         assert_eq!(

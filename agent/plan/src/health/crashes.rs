@@ -2,16 +2,16 @@
 //! with their logs, which is less than a minute of a crash loop.
 
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
 use swarmer_core::model::duration::ago;
 use swarmer_core::model::{ClusterStatus, Fact, Finding, NewEvent, Subject};
 use swarmer_core::state::Record;
 
 use crate::codes;
 use crate::deploys::exit_causes::{ExitCause, ExitCauses};
+use crate::spec::Task;
 use crate::spec::checksum::checksum;
 use crate::spec::health_output::is_unhealthy;
-use crate::spec::task::{TaskState, TaskView, masked_error};
+use crate::spec::task::TaskState;
 
 /// By the name of the service.
 pub const CRASHES: Record<Crashes> = Record::new("crashes/");
@@ -96,8 +96,7 @@ pub struct MemoryKill {
 
 impl Crash {
     /// Reads a task as Docker lists it. `None` if the task has not ended within [`QUIET`], or was shut down.
-    pub fn read(task: &Value, node: &str, now: u64) -> Option<Self> {
-        let task = TaskView::of(task);
+    pub fn read(task: &Task, node: &str, now: u64) -> Option<Self> {
         let time = task.since();
         let state = task.state();
         let has_crashed = matches!(state, TaskState::Failed | TaskState::Complete)
@@ -111,7 +110,7 @@ impl Crash {
             error: if state == TaskState::Complete {
                 UNHEALTHY_EXIT.to_owned()
             } else {
-                masked_error(task.json)
+                task.masked_error()
             },
             version: u32::try_from(checksum(task.template().0.to_string()) >> 32).unwrap_or(0),
             container: task.container_id().to_owned(),
@@ -296,7 +295,9 @@ mod tests {
             ("unreported", 1, "task: non-zero exit (1)", true),
         ] {
             let container = serde_json::json!({ "ContainerID": container, "ExitCode": code });
-            let task = serde_json::json!({ "Status": { "State": "failed", "Err": error, "ContainerStatus": container } });
+            let task = Task(
+                serde_json::json!({ "Status": { "State": "failed", "Err": error, "ContainerStatus": container } }),
+            );
             let crash = Crash::read(&task, "s1", 0);
             let counts =
                 crash.is_some_and(|crash| !crash.is_doubtful() || crash.is_confirmed(&[&causes]));

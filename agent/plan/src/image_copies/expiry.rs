@@ -2,19 +2,17 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use serde_json::Value;
-
 use super::stack_of;
 use crate::deploys::History;
+use crate::spec::Service;
 use crate::spec::image_copy::{copy_repository, is_copy_repository, repository_of_copy};
-use crate::spec::views::{SpecView, both_specs};
 
 /// Returns the repositories of the copies that no history and no service needs. `services` is Docker's list, whose
 /// previous specifications count too. A deploy enters the history before it copies, so no copy expires half made.
 pub fn expired<'r>(
     repositories: impl Iterator<Item = &'r str>,
     histories: &BTreeMap<String, History>,
-    services: &[Value],
+    services: &[Service],
 ) -> Vec<&'r str> {
     let deployed = histories.iter().flat_map(|(stack, history)| {
         let images = history
@@ -23,8 +21,8 @@ pub fn expired<'r>(
             .flat_map(|deploy| deploy.images.values());
         images.map(move |image| (stack.as_str(), image.as_str()))
     });
-    let specs = services.iter().flat_map(both_specs);
-    let running = specs.map(|spec| (stack_of(spec), SpecView(spec).image()));
+    let specs = services.iter().flat_map(Service::both_specs);
+    let running = specs.map(|spec| (stack_of(spec), spec.image()));
     let needed = deployed.chain(running).filter_map(|(stack, image)| {
         let named = repository_of_copy(image).map(str::to_owned);
         named.or_else(|| copy_repository(stack, image))

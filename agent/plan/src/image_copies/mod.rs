@@ -24,15 +24,11 @@ use crate::registry::{
     Digest, ImageName, ImageRecord, PREFIX, TagRecord, is_repository, manifest_key, tag_key,
 };
 use crate::spec::image::ImageRef;
-use crate::spec::image_copy::{
-    COPIES, COPY_LABEL, copy_repository, original_of, repository_of_copy,
-};
+use crate::spec::image_copy::{COPIES, COPY_LABEL, copy_repository, repository_of_copy};
 use crate::spec::json::{items, string};
-use crate::spec::node::NodeView;
 use crate::spec::pins::pinned_by;
-use crate::spec::placement::meets;
 use crate::spec::stack::Stack;
-use crate::spec::views::SpecView;
+use crate::spec::{Node, Spec};
 use crate::stacks::stack_changes::StackProblem;
 use crate::swarm::NODES;
 
@@ -68,13 +64,13 @@ impl KeptImages {
 
     /// Gives a service the kept image in place of one that its registry does not provide, and returns whether there
     /// is one. Without platforms, the service could go to a node for which there is no copy.
-    pub fn apply(&self, spec: &mut Value) -> bool {
-        let Some((image, has)) = self.entry(SpecView(spec).image()) else {
+    pub fn apply(&self, spec: &mut Spec) -> bool {
+        let Some((image, has)) = self.entry(spec.image()) else {
             return false;
         };
-        SpecView::set_image(spec, image.as_str());
-        if items(SpecView(spec).platforms()).next().is_none() {
-            SpecView::set_platforms(spec, platforms(has));
+        spec.set_image(image.as_str());
+        if items(spec.platforms()).next().is_none() {
+            spec.set_platforms(platforms(has));
         }
         true
     }
@@ -130,13 +126,13 @@ impl Copies {
     }
 
     /// The images that a deploy of the stack must copy. `nodes` is Docker's list.
-    pub fn missing(&self, state: &State, stack: &Stack, nodes: &[Value]) -> Vec<MissingCopy> {
+    pub fn missing(&self, state: &State, stack: &Stack, nodes: &[Node]) -> Vec<MissingCopy> {
         let Some(host) = &self.host else {
             return Vec::new();
         };
         let mut found: BTreeMap<String, MissingCopy> = BTreeMap::new();
         for (name, spec) in &stack.services {
-            let image = original_of(spec);
+            let image = spec.original_image();
             let needed = self.architectures(spec, nodes);
             let is_wanted = is_opted_in(spec) && is_outside(state, &image) && !needed.is_empty();
             if !is_wanted || self.name(&stack.name, &image, &needed).is_some() {
@@ -159,19 +155,19 @@ impl Copies {
     }
 
     /// The copy that a service gets when its tasks are replaced. Every node that may run the service can pull it.
-    pub fn for_service(&self, spec: &Value, nodes: &[Value]) -> Option<String> {
+    pub fn for_service(&self, spec: &Spec, nodes: &[Node]) -> Option<String> {
         let needed = self.architectures(spec, nodes);
-        let copy = self.name(stack_of(spec), &original_of(spec), &needed);
+        let copy = self.name(stack_of(spec), &spec.original_image(), &needed);
         copy.filter(|_| is_opted_in(spec) && self.has_only_members(spec, nodes))
     }
 
     /// The copy that the `present` specification names, if the `wanted` one can keep it. A node with a new architecture
     /// must not send a service back to an original that may be gone.
-    pub fn still_named(&self, present: &Value, wanted: &Value) -> Option<String> {
-        let image = SpecView(present).image();
+    pub fn still_named(&self, present: &Spec, wanted: &Spec) -> Option<String> {
+        let image = present.image();
         let exists = repository_of_copy(image)
             .is_some_and(|repository| self.indexes.contains_key(repository));
-        let is_same = original_of(present) == original_of(wanted);
+        let is_same = present.original_image() == wanted.original_image();
         (exists && is_same && is_opted_in(wanted) && self.host.is_some()).then(|| image.to_owned())
     }
 
@@ -193,8 +189,8 @@ impl Copies {
     }
 
     /// Whether a backup with these copies, this `state` and these `blobs` has the image of a service.
-    pub fn is_in_backup(&self, spec: &Value, state: &State, blobs: &BTreeSet<Digest>) -> bool {
-        let image = SpecView(spec).image();
+    pub fn is_in_backup(&self, spec: &Spec, state: &State, blobs: &BTreeSet<Digest>) -> bool {
+        let image = spec.image();
         if is_own(state, image) {
             return stored_digest(state, image).is_some_and(|digest| blobs.contains(&digest));
         }
@@ -222,31 +218,31 @@ impl Copies {
     }
 
     /// The nodes that may run the service, also after its volumes have moved. If none qualifies now, any may later.
-    fn candidates<'n>(&self, spec: &Value, nodes: &'n [Value]) -> Vec<&'n Value> {
-        let counts = |node: &&Value| self.is_member(node) || NodeView(node).is_ready();
-        let qualifies = |node: &&Value| {
-            let mut constraints = SpecView(spec).constraints();
-            constraints.all(|constraint| pinned_by(constraint).is_some() || meets(node, constraint))
+    fn candidates<'n>(&self, spec: &Spec, nodes: &'n [Node]) -> Vec<&'n Node> {
+        let counts = |node: &&Node| self.is_member(node) || node.is_ready();
+        let qualifies = |node: &&Node| {
+            let mut constraints = spec.constraints();
+            constraints.all(|constraint| pinned_by(constraint).is_some() || node.meets(constraint))
         };
-        let mut all: Vec<&Value> = nodes.iter().filter(counts).collect();
+        let mut all: Vec<&Node> = nodes.iter().filter(counts).collect();
         if all.iter().any(qualifies) {
             all.retain(qualifies);
         }
         all
     }
 
-    fn is_member(&self, node: &Value) -> bool {
-        self.members.contains(NodeView(node).id())
+    fn is_member(&self, node: &Node) -> bool {
+        self.members.contains(node.id())
     }
 
-    fn has_only_members(&self, spec: &Value, nodes: &[Value]) -> bool {
+    fn has_only_members(&self, spec: &Spec, nodes: &[Node]) -> bool {
         let mut candidates = self.candidates(spec, nodes).into_iter();
         candidates.all(|node| self.is_member(node))
     }
 
     /// The architectures that both the image and a node of the service have.
-    fn architectures(&self, spec: &Value, nodes: &[Value]) -> Architectures {
-        let platforms = items(SpecView(spec).platforms());
+    fn architectures(&self, spec: &Spec, nodes: &[Node]) -> Architectures {
+        let platforms = items(spec.platforms());
         let offered: Vec<&str> = platforms
             .map(|platform| string(&platform["Architecture"]))
             .collect();
@@ -274,8 +270,8 @@ fn registry_host(state: &State) -> Option<String> {
 }
 
 /// A node's architecture, as images name it.
-fn architecture_of(node: &Value) -> &str {
-    match NodeView(node).architecture() {
+fn architecture_of(node: &Node) -> &str {
+    match node.architecture() {
         "x86_64" => "amd64",
         "aarch64" => "arm64",
         "armv6l" | "armv7l" => "arm",
@@ -300,7 +296,7 @@ fn platforms(architectures: &Architectures) -> Value {
 }
 
 /// Runs have their stack in a label of their own.
-fn stack_of(spec: &Value) -> &str {
+fn stack_of(spec: &Spec) -> &str {
     crate::access::visibility::stack_of(spec).unwrap_or_default()
 }
 
@@ -329,8 +325,8 @@ fn is_outside(state: &State, image: &str) -> bool {
 }
 
 /// `None`: the label has an invalid value.
-fn label_value(spec: &Value) -> Option<bool> {
-    let value = SpecView(spec).find_label(COPY_LABEL).unwrap_or("true");
+fn label_value(spec: &Spec) -> Option<bool> {
+    let value = spec.find_label(COPY_LABEL).unwrap_or("true");
     match value.trim().to_ascii_lowercase().as_str() {
         "true" | "on" | "yes" => Some(true),
         "false" | "off" | "no" => Some(false),
@@ -338,7 +334,7 @@ fn label_value(spec: &Value) -> Option<bool> {
     }
 }
 
-fn is_opted_in(spec: &Value) -> bool {
+fn is_opted_in(spec: &Spec) -> bool {
     label_value(spec) == Some(true)
 }
 
@@ -347,7 +343,7 @@ pub fn label_problems(stack: &Stack) -> impl Iterator<Item = StackProblem> {
     let invalid = stack.services.iter();
     let invalid = invalid.filter(|(_, spec)| label_value(spec).is_none());
     invalid.map(|(name, spec)| {
-        let found = &SpecView(spec).labels()[COPY_LABEL];
+        let found = &spec.labels()[COPY_LABEL];
         let what = format!("{name}: {COPY_LABEL}: expected true or false, found {found}");
         StackProblem {
             service: Some(name.clone()),

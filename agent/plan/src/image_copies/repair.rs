@@ -3,43 +3,40 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use serde_json::Value;
-
 use super::{Copies, architecture_of, is_opted_in, platforms, stack_of};
-use crate::spec::image_copy::{copy_repository, name_original, original, repository_of_copy};
-use crate::spec::node::{NodeView, find_node};
+use crate::spec::image_copy::{copy_repository, original, repository_of_copy};
+use crate::spec::node::find_node;
 use crate::spec::one_off::is_run;
-use crate::spec::replicas::is_half_way;
-use crate::spec::task::{TaskState, TaskView};
-use crate::spec::views::{ServiceView, SpecView, spec_of};
+use crate::spec::task::TaskState;
+use crate::spec::{Node, Service, Spec, Task};
 
 /// What Docker says about a task whose image its node cannot get.
 const PULL_ERRORS: [&str; 3] = ["no such image", "pull", "failed to resolve"];
 
 impl Copies {
     /// Whether a failed pull on any node could be repaired, so that the service's tasks are worth reading.
-    pub fn may_repair(&self, service: &Value, nodes: &[Value]) -> bool {
-        let mut candidates = self.candidates(spec_of(service), nodes).into_iter();
+    pub fn may_repair(&self, service: &Service, nodes: &[Node]) -> bool {
+        let mut candidates = self.candidates(service.spec(), nodes).into_iter();
         candidates.any(|node| self.alternative(service, node, nodes).is_some())
     }
 
     /// Returns the service's new specification. All objects are as Docker lists them.
-    pub fn repair(&self, service: &Value, tasks: &[Value], nodes: &[Value]) -> Option<Value> {
+    pub fn repair(&self, service: &Service, tasks: &[Task], nodes: &[Node]) -> Option<Spec> {
         let mut lacking = lacking_nodes(service, tasks, nodes).into_iter();
         lacking.find_map(|node| self.alternative(service, node, nodes))
     }
 
     /// The specification with which `node` may be able to start the service.
-    fn alternative(&self, service: &Value, node: &Value, nodes: &[Value]) -> Option<Value> {
-        let spec = spec_of(service);
+    fn alternative(&self, service: &Service, node: &Node, nodes: &[Node]) -> Option<Spec> {
+        let spec = service.spec();
         if !may_change(service) {
             return None;
         }
-        let image = SpecView(spec).image();
+        let image = spec.image();
         let own = BTreeSet::from([architecture_of(node).to_owned()]);
         let with_image = |image: String| {
             let mut spec = spec.clone();
-            SpecView::set_image(&mut spec, image);
+            spec.set_image(image);
             spec
         };
         if let Some(repository) = repository_of_copy(image) {
@@ -57,24 +54,24 @@ impl Copies {
         let mut repaired = with_image(copy);
         if !has.is_superset(&self.architectures(spec, nodes)) {
             // Otherwise the nodes of the other architectures would send the service back to the original.
-            SpecView::set_platforms(&mut repaired, platforms(has));
+            repaired.set_platforms(platforms(has));
         }
         Some(repaired)
     }
 }
 
-fn may_change(service: &Value) -> bool {
-    let spec = ServiceView(service).spec();
+fn may_change(service: &Service) -> bool {
+    let spec = service.spec();
     // An update would run a job again.
     let keeps_running = spec.replicas() > Some(0) || spec.is_global();
-    keeps_running && !is_run(spec.name()) && !is_half_way(service)
+    keeps_running && !is_run(spec.name()) && !service.is_half_way()
 }
 
 /// The nodes that have rejected the newest task of a slot because they could not pull the service's present image.
-fn lacking_nodes<'n>(service: &Value, tasks: &[Value], nodes: &'n [Value]) -> Vec<&'n Value> {
-    let image = ServiceView(service).spec().image();
+fn lacking_nodes<'n>(service: &Service, tasks: &[Task], nodes: &'n [Node]) -> Vec<&'n Node> {
+    let image = service.spec().image();
     let mut newest = BTreeMap::new();
-    let mut own: Vec<_> = TaskView::all_of(tasks, service).collect();
+    let mut own: Vec<_> = service.tasks_in(tasks).collect();
     // A task in an earlier state has not finished its pull.
     own.retain(|task| task.state() > TaskState::Preparing);
     own.sort_by_key(|task| task.created());
@@ -88,22 +85,22 @@ fn lacking_nodes<'n>(service: &Value, tasks: &[Value], nodes: &'n [Value]) -> Ve
             && task.container().image() == image
             && PULL_ERRORS.iter().any(|word| error.contains(word));
         let node = find_node(nodes, task.node_id());
-        node.filter(|node| lacks_image && NodeView(node).is_schedulable())
+        node.filter(|node| lacks_image && node.is_schedulable())
     });
     lacking.collect()
 }
 
-pub fn names_copy(spec: &Value) -> bool {
-    repository_of_copy(SpecView(spec).image()).is_some()
+pub fn names_copy(spec: &Spec) -> bool {
+    repository_of_copy(spec.image()).is_some()
 }
 
 /// The service's specification with its original image, if a node cannot pull the copy that it names.
-pub fn without_copy(service: &Value, tasks: &[Value], nodes: &[Value]) -> Option<Value> {
-    let is_failing = names_copy(spec_of(service))
+pub fn without_copy(service: &Service, tasks: &[Task], nodes: &[Node]) -> Option<Spec> {
+    let is_failing = names_copy(service.spec())
         && may_change(service)
         && !lacking_nodes(service, tasks, nodes).is_empty();
-    let mut spec = is_failing.then(|| spec_of(service).clone())?;
-    name_original(&mut spec);
+    let mut spec = is_failing.then(|| service.spec().clone())?;
+    spec.name_original_image();
     Some(spec)
 }
 

@@ -5,6 +5,7 @@ use crate::deploys::{Deploy, Progress};
 use crate::registry::{Algorithm, Manifest};
 use crate::spec::image_copy::original;
 use crate::spec::labels::STACK_LABEL;
+use crate::spec::{Node, Service, Spec, Task};
 use crate::stacks::stack_changes::{Act, service_changes};
 
 fn digest(byte: u8) -> Digest {
@@ -37,37 +38,37 @@ fn copy() -> String {
     copies(&["amd64"]).any("shop", &image(1)).unwrap()
 }
 
-fn nodes(names: &str) -> Vec<Value> {
+fn nodes(names: &str) -> Vec<Node> {
     let node = |name| {
         let architecture = if name == "arm" { "aarch64" } else { "x86_64" };
-        json!({
+        Node(json!({
             "ID": name, "Status": { "State": "ready" }, "Spec": { "Availability": "active" },
             "Description": { "Platform": { "Architecture": architecture } },
-        })
+        }))
     };
     names.split(' ').map(node).collect()
 }
 
-fn spec(image: &str) -> Value {
-    json!({
+fn spec(image: &str) -> Spec {
+    Spec(json!({
         "Name": "shop_db", "Labels": { STACK_LABEL: "shop" }, "Mode": { "Replicated": { "Replicas": 1 } },
         "TaskTemplate": { "ContainerSpec": { "Image": image } },
-    })
+    }))
 }
 
-fn placed(key: &str, value: Value) -> Value {
+fn placed(key: &str, value: Value) -> Spec {
     let mut spec = spec(&image(1));
     spec["TaskTemplate"]["Placement"][key] = value;
     spec
 }
 
-fn labelled(value: &str) -> Value {
+fn labelled(value: &str) -> Spec {
     let mut spec = spec(&image(1));
     spec["Labels"][COPY_LABEL] = json!(value);
     spec
 }
 
-fn stack(spec: Value) -> Stack {
+fn stack(spec: Spec) -> Stack {
     Stack {
         name: "shop".to_owned(),
         services: [("shop_db".to_owned(), spec)].into(),
@@ -148,7 +149,7 @@ fn a_service_names_its_copy_only_if_all_its_nodes_can_pull_it() {
         let found = copies(&["amd64"]).for_service(&spec, &nodes(names));
         assert_eq!(found, expected.then(copy), "{spec} {names}");
     }
-    let kept = |wanted: &Value| copies(&["amd64"]).still_named(&spec(&copy()), wanted);
+    let kept = |wanted: &Spec| copies(&["amd64"]).still_named(&spec(&copy()), wanted);
     assert_eq!(kept(&spec(&image(1))), Some(copy()));
     assert_eq!(
         (kept(&spec(&image(2))), kept(&labelled("no"))),
@@ -171,20 +172,24 @@ fn a_plan_sees_no_difference_between_an_image_and_its_copy() {
 }
 
 /// `states` are those of one slot's tasks on `node`, the newest last.
-fn tasks(spec: &Value, states: &str, node: &str) -> Vec<Value> {
+fn tasks(spec: &Spec, states: &str, node: &str) -> Vec<Task> {
     let task = |(second, state)| {
-        json!({
+        Task(json!({
             "ServiceID": "s", "Slot": 1, "NodeID": node, "Spec": spec["TaskTemplate"],
             "CreatedAt": format!("2026-01-01T00:00:0{second}Z"),
             "Status": { "State": state, "Err": "No such image: db" },
-        })
+        }))
     };
     states.split(' ').enumerate().map(task).collect()
 }
 
-fn repair(copies: &Copies, spec: &Value, states: &str, node: &str, names: &str) -> Option<Value> {
+fn repair(copies: &Copies, spec: &Spec, states: &str, node: &str, names: &str) -> Option<Spec> {
     let tasks = tasks(spec, states, node);
-    copies.repair(&json!({ "ID": "s", "Spec": spec }), &tasks, &nodes(names))
+    copies.repair(
+        &Service(json!({ "ID": "s", "Spec": spec })),
+        &tasks,
+        &nodes(names),
+    )
 }
 
 #[test]
@@ -200,7 +205,13 @@ fn a_service_changes_to_its_copy_only_while_a_task_lacks_the_image() {
         (labelled("false"), "rejected", false),
         (job, "rejected", false),
     ] {
-        let found = repair(&copies(&["amd64"]), &before, states, "x86", "x86");
+        let found = repair(
+            &copies(&["amd64"]),
+            Spec::from_json(&before),
+            states,
+            "x86",
+            "x86",
+        );
         assert_eq!(found, expected.then(|| spec(&copy())), "{before} {states}");
     }
 }
@@ -217,7 +228,10 @@ fn a_copy_that_a_node_cannot_use_is_given_up_at_most_once() {
         let names = format!("x86 {node}");
         let back = repair(copies, &named, "rejected", node, &names).unwrap();
         assert_eq!(back, spec(&original(&copy())));
-        assert_eq!(repair(copies, &back, "rejected", node, &names), None);
+        assert_eq!(
+            repair(copies, Spec::from_json(&back), "rejected", node, &names),
+            None
+        );
     }
     let narrowed = repair(&partial, &spec(&image(1)), "rejected", "x86", "x86 arm").unwrap();
     let platforms = &narrowed["TaskTemplate"]["Placement"]["Platforms"];
@@ -232,7 +246,9 @@ fn i7_a_copy_stays_while_its_stacks_history_or_a_service_needs_it() {
     let mut all: Vec<String> = (1..=4).map(|version| repository("shop", version)).collect();
     all.extend([repository("blog", 3), "swarmer-copies/web".to_owned()]);
     let histories = [("shop".to_owned(), history(&[image(3)]))].into();
-    let services = [json!({ "Spec": spec(&image(2)), "PreviousSpec": spec(&copy()) })];
+    let services = [Service(
+        json!({ "Spec": spec(&image(2)), "PreviousSpec": spec(&copy()) }),
+    )];
     let gone = expired(all.iter().map(String::as_str), &histories, &services);
     assert_eq!(gone, [repository("shop", 4), repository("blog", 3)]);
 }
@@ -272,7 +288,7 @@ fn a_service_may_return_to_its_original_while_a_node_cannot_pull_the_copy() {
         (copy(), "rejected running", false),
         (image(1), "rejected", false),
     ] {
-        let service = json!({ "ID": "s", "Spec": spec(&named) });
+        let service = Service(json!({ "ID": "s", "Spec": spec(&named) }));
         let found = without_copy(
             &service,
             &tasks(&spec(&named), states, "x86"),

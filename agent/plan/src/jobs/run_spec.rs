@@ -6,19 +6,20 @@
 use serde_json::{Value, json};
 
 use crate::access::containers::inherit_access;
+use crate::spec::Spec;
 use crate::spec::checksum::checksum;
 use crate::spec::labels::STACK_LABEL;
 use crate::spec::one_off::{LONGEST_PREFIX, RUN_LABEL, RUN_STACK_LABEL, SCHEDULED, run_name_with};
-use crate::spec::pins::{ServiceVolumes, constraint, set_pin};
+use crate::spec::pins::{ServiceVolumes, constraint};
 use crate::spec::replicas::FAILOVER_LABEL;
-use crate::spec::views::{ContainerSpecView, SpecView, networks_without_aliases};
+use crate::spec::views::ContainerSpecView;
 
 /// The name of the run's template.
 pub const JOB_LABEL: &str = "swarmer:job";
 
 /// Returns the name of the template, if this is the specification of a run.
-pub fn job_of(spec: &Value) -> Option<&str> {
-    SpecView(spec).find_label(JOB_LABEL)
+pub fn job_of(spec: &Spec) -> Option<&str> {
+    spec.find_label(JOB_LABEL)
 }
 
 /// A name that must be shortened ends in a hash, because two jobs with the same prefix may be due at the same time.
@@ -31,10 +32,10 @@ pub fn service_name(job: &str, id: &str) -> String {
 }
 
 /// The disabled service `name` for a run of `template`. `is_pinned` says whether a volume is pinned.
-pub fn run_spec(template: &Value, name: &str, is_pinned: impl Fn(&str) -> bool) -> Value {
-    let job = SpecView(template).name();
-    let mut task = SpecView(template).template().0.clone();
-    task["Networks"] = networks_without_aliases(template);
+pub fn run_spec(template: &Spec, name: &str, is_pinned: impl Fn(&str) -> bool) -> Spec {
+    let job = template.name();
+    let mut task = template.template().0.clone();
+    task["Networks"] = template.networks_without_aliases();
     task["RestartPolicy"] = json!({ "Condition": "none" });
     let container = &mut task["ContainerSpec"];
     // A volume such as `data-{{.Service.Name}}` must be the same in every run.
@@ -45,44 +46,46 @@ pub fn run_spec(template: &Value, name: &str, is_pinned: impl Fn(&str) -> bool) 
     ContainerSpecView::set_health_check(container, json!({ "Test": ["NONE"] }));
     container["TTY"] = json!(false);
     container["OpenStdin"] = json!(false);
-    SpecView::remove_label(container, STACK_LABEL);
-    let mut spec = json!({
+    if let Some(labels) = container.get_mut("Labels").and_then(Value::as_object_mut) {
+        labels.remove(STACK_LABEL);
+    }
+    let mut spec = Spec(json!({
         "Name": name,
         "Labels": {
             JOB_LABEL: job,
             RUN_LABEL: SCHEDULED,
-            RUN_STACK_LABEL: SpecView(template).label(STACK_LABEL),
+            RUN_STACK_LABEL: template.label(STACK_LABEL),
             FAILOVER_LABEL: "off",
             "SERVICE_IGNORE": "true",
         },
         "EndpointSpec": { "Mode": "dnsrr" },
         "TaskTemplate": task,
-    });
+    }));
     disable(&mut spec);
     inherit_access(&mut spec, template);
     // The template lacks the constraint of a volume that was pinned a moment ago.
     let service = ServiceVolumes::of(name, &spec);
     for volume in service.mounts.difference(&service.pins) {
         if is_pinned(volume) {
-            set_pin(&mut spec, volume, Some(&constraint(volume)));
+            spec.set_pin(volume, Some(&constraint(volume)));
         }
     }
     spec
 }
 
-pub fn disable(spec: &mut Value) {
+pub fn disable(spec: &mut Spec) {
     set_completions(spec, 0);
 }
 
-pub fn enable(spec: &mut Value) {
+pub fn enable(spec: &mut Spec) {
     set_completions(spec, 1);
 }
 
-pub(super) fn is_enabled(spec: &Value) -> bool {
-    SpecView(spec).total_completions() > Some(0)
+pub(super) fn is_enabled(spec: &Spec) -> bool {
+    spec.total_completions() > Some(0)
 }
 
-fn set_completions(spec: &mut Value, count: u64) {
+fn set_completions(spec: &mut Spec, count: u64) {
     let job = json!({ "MaxConcurrent": 1, "TotalCompletions": count });
-    SpecView::set_mode(spec, json!({ "ReplicatedJob": job }));
+    spec.set_mode(json!({ "ReplicatedJob": job }));
 }

@@ -7,11 +7,10 @@ use croner::parser::{CronParser, FixedTimeRule, Seconds, Year};
 use jiff::tz::TimeZone;
 use jiff::{Timestamp, ZonedDateTime};
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
 use swarmer_core::model::duration;
 
+use crate::spec::Spec;
 use crate::spec::job_labels::{CRON_LABEL, TIME_ZONE_LABEL, TIMEOUT_LABEL};
-use crate::spec::views::SpecView;
 
 /// Longer label values are cut, so that they cannot fill the job's record. No valid value is that long.
 const LONGEST_VALUE: usize = 500;
@@ -32,9 +31,9 @@ pub(super) struct Schedule {
 }
 
 impl Settings {
-    pub(super) fn of(spec: &Value) -> Self {
+    pub(super) fn of(spec: &Spec) -> Self {
         let label = |key: &str| {
-            let value = SpecView(spec).find_label(key)?.trim();
+            let value = spec.find_label(key)?.trim();
             let value = &value[..value.floor_char_boundary(LONGEST_VALUE)];
             (!value.is_empty()).then(|| value.to_owned())
         };

@@ -15,11 +15,11 @@ use super::schedule::{Settings, run_id};
 use super::template;
 use crate::spec::job_labels::TIMEOUT_LABEL;
 use crate::spec::json::unix_millis;
-use crate::spec::node::{NodeView, find_node};
+use crate::spec::node::find_node;
 use crate::spec::pins::ServiceVolumes;
-use crate::spec::stopped::is_stopped;
-use crate::spec::task::{TaskState, TaskView, masked_error};
-use crate::spec::views::{ServiceView, SpecView, find_service, spec_of};
+use crate::spec::task::TaskState;
+use crate::spec::views::find_service;
+use crate::spec::{Node, Service, Spec, Task};
 use crate::volumes::{VolumeJobKind, VolumeRequest, Volumes};
 
 const MINUTE: u64 = 60_000;
@@ -41,11 +41,11 @@ const AFTER_GRACE: u64 = 2000;
 /// The Swarm's objects, as Docker lists them. They must have been read after the jobs' records.
 #[derive(Clone, Debug, Default)]
 pub struct Observation {
-    pub templates: Vec<Value>,
-    pub runs: Vec<Value>,
+    pub templates: Vec<Service>,
+    pub runs: Vec<Service>,
     /// The tasks of the runs.
-    pub tasks: Vec<Value>,
-    pub nodes: Vec<Value>,
+    pub tasks: Vec<Task>,
+    pub nodes: Vec<Node>,
     /// See [`busy_volumes`].
     pub busy_volumes: BTreeSet<String>,
 }
@@ -79,39 +79,40 @@ pub struct Ended {
 #[derive(Debug, PartialEq)]
 pub enum Action<'a> {
     /// Creates the disabled service `name` from the template's specification.
-    Create { template: &'a Value, name: String },
+    Create { template: &'a Spec, name: String },
     /// Enables this service, unless it has changed since it was observed.
-    Enable(&'a Value),
+    Enable(&'a Service),
 }
 
 impl Observation {
-    fn template(&self, name: &str) -> Option<&Value> {
+    fn template(&self, name: &str) -> Option<&Service> {
         find_service(&self.templates, name)
     }
 
-    fn service(&self, job: &str, run: &Run) -> Option<&Value> {
+    fn service(&self, job: &str, run: &Run) -> Option<&Service> {
         let mut all = self.runs.iter();
-        all.find(|service| job_of(spec_of(service)) == Some(job) && is_service_of(run, service))
+        all.find(|service| job_of(service.spec()) == Some(job) && is_service_of(run, service))
     }
 
     /// Only the first task counts, because a new Swarm leader may replace a failed task.
-    fn task(&self, service: &Value) -> Option<&Value> {
-        let first = TaskView::all_of(&self.tasks, service).min_by_key(|task| task.created());
-        first.map(|task| task.json)
+    fn task(&self, service: &Service) -> Option<&Task> {
+        let first = service
+            .tasks_in(&self.tasks)
+            .min_by_key(|task| task.created());
+        first.map(|task| task)
     }
 
-    fn node(&self, task: &Value) -> Option<&Value> {
-        find_node(&self.nodes, TaskView::of(task).node_id())
+    fn node(&self, task: &Task) -> Option<&Node> {
+        find_node(&self.nodes, task.node_id())
     }
 }
 
-fn is_service_of(run: &Run, service: &Value) -> bool {
-    let service = ServiceView(service);
+fn is_service_of(run: &Run, service: &Service) -> bool {
     service.name() == run.service && run.service_id.as_ref().is_none_or(|id| service.id() == id)
 }
 
 /// Whether the service of a run is to be removed. `job` must have been read linearizably, after the service.
-pub fn is_obsolete(service: &Value, job: Option<&Job>) -> bool {
+pub fn is_obsolete(service: &Service, job: Option<&Job>) -> bool {
     let active = job.and_then(Job::active);
     !active.is_some_and(|run| is_service_of(run, service))
 }
@@ -136,18 +137,18 @@ pub fn step<'a>(name: &str, stored: Option<&Job>, swarm: &'a Observation, now: u
     }
 }
 
-fn adopt_template(name: &str, job: &mut Job, template: &Value, now: u64) {
-    let spec = spec_of(template);
+fn adopt_template(name: &str, job: &mut Job, template: &Service, now: u64) {
+    let spec = template.spec();
     let settings = Settings::of(spec);
     let error = template::error(name, spec);
     let old = &job.settings;
     let is_same = (&old.cron, &old.time_zone) == (&settings.cron, &settings.time_zone);
     // A deploy starts no run, so the earlier due times of a new schedule are not made up.
-    if !is_same || job.error.is_some() && error.is_none() || job.is_stopped && !is_stopped(spec) {
-        let written = ServiceView(template).updated();
+    if !is_same || job.error.is_some() && error.is_none() || job.is_stopped && !spec.is_stopped() {
+        let written = template.updated();
         job.handled_until = written.clamp(now.saturating_sub(LONGEST_UNSEEN), now);
     }
-    let stack = SpecView(spec).stack().map(str::to_owned);
+    let stack = spec.stack().map(str::to_owned);
     // Stacks `shop` and `shop_eu` can give a service the same name, and must not see each other's runs.
     if job.stack != stack {
         job.stack = stack;
@@ -156,7 +157,7 @@ fn adopt_template(name: &str, job: &mut Job, template: &Value, now: u64) {
     }
     job.settings = settings;
     job.error = error;
-    job.is_stopped = is_stopped(spec);
+    job.is_stopped = spec.is_stopped();
 }
 
 /// After the clock was set back, neither the schedule nor a timeout waits for the clock to catch up.
@@ -211,16 +212,16 @@ fn start_run<'a>(
     let timeout = job.settings.timeout().ok().flatten();
     let run = job.active_mut().filter(|run| run.started.is_none())?;
     let service = swarm.service(name, run);
-    let mounts = ServiceVolumes::of(name, spec_of(service.or(swarm.template(name))?)).mounts;
+    let mounts = ServiceVolumes::of(name, service.or(swarm.template(name))?.spec()).mounts;
     let busy = mounts.intersection(&swarm.busy_volumes).next();
     run.message = busy.map(|volume| format!("volume {volume} is being moved or restored"));
     if busy.is_some() {
         return None;
     }
     let Some(service) = service else {
-        let template = spec_of(swarm.template(name)?);
+        let template = swarm.template(name)?.spec();
         // The container of a run that was stopped gets its grace period before the next one starts.
-        let grace = SpecView(template).container().stop_grace_period();
+        let grace = template.container().stop_grace_period();
         let grace = grace.map_or(DEFAULT_GRACE, |nanos| nanos / 1_000_000) + AFTER_GRACE;
         if stopped.is_some_and(|stopped| now.abs_diff(stopped) < grace) {
             return None;
@@ -228,7 +229,7 @@ fn start_run<'a>(
         let name = run.service.clone();
         return Some(Action::Create { template, name });
     };
-    run.service_id = Some(ServiceView(service).id().to_owned());
+    run.service_id = Some(service.id().to_owned());
     run.timeout = timeout.map(duration::millis);
     Some(Action::Enable(service))
 }
@@ -239,8 +240,8 @@ fn follow_run(name: &str, job: &mut Job, swarm: &Observation, now: u64) -> Optio
     let run = job.active_mut()?;
     let mut readable = None;
     match swarm.service(name, run) {
-        Some(service) if run.started.is_some() || is_enabled(spec_of(service)) => {
-            let task = swarm.task(service).unwrap_or(&Value::Null);
+        Some(service) if run.started.is_some() || is_enabled(service.spec()) => {
+            let task = swarm.task(service).unwrap_or(Task::MISSING);
             let first_seen = swarm_time(&task["CreatedAt"], run.created, now);
             let elapsed = now.saturating_sub(*run.started.get_or_insert(first_seen));
             let node = swarm.node(task);
@@ -256,7 +257,7 @@ fn follow_run(name: &str, job: &mut Job, swarm: &Observation, now: u64) -> Optio
                 run.end(RunState::TimedOut, &message, now);
             }
             let has_log = task["Status"]["ContainerStatus"].is_object() && !is_down(node);
-            readable = has_log.then(|| TaskView::of(task).id().to_owned());
+            readable = has_log.then(|| task.id().to_owned());
         }
         _ if is_removed && run.started.is_none() => {
             let message = "the job was removed before the run had started";
@@ -282,19 +283,19 @@ fn swarm_time(timestamp: &Value, earliest: u64, now: u64) -> u64 {
         .unwrap_or(now)
 }
 
-fn is_down(node: Option<&Value>) -> bool {
-    node.is_none_or(|node| NodeView(node).is_down())
+fn is_down(node: Option<&Node>) -> bool {
+    node.is_none_or(|node| node.is_down())
 }
 
 /// `task` is null if the service has none. `elapsed` counts from the run's start.
-fn follow_task(run: &mut Run, task: &Value, node: Option<&Value>, elapsed: u64, now: u64) {
-    let view = TaskView::of(task);
+fn follow_task(run: &mut Run, task: &Task, node: Option<&Node>, elapsed: u64, now: u64) {
+    let view = task;
     let state = view.raw_state_name();
-    let error = &*masked_error(task);
+    let error = &*task.masked_error();
     if let Some(node) = node {
-        run.node = Some(NodeView(node).hostname().to_owned());
+        run.node = Some(node.hostname().to_owned());
     }
-    let has_just_changed = |node: &Value| now.abs_diff(NodeView(node).updated()) < LONGEST_DOWN;
+    let has_just_changed = |node: &Node| now.abs_diff(node.updated()) < LONGEST_DOWN;
     let is_lost = run.node.is_some() && is_down(node) && !node.is_some_and(has_just_changed);
     let ended = swarm_time(&task["Status"]["Timestamp"], now - elapsed, now);
     match view.raw_state() {

@@ -1,10 +1,11 @@
 //! A simulated Swarm, with servers that carry out [`step`] in small parts and may stop or pause between any two.
 
-use serde_json::{Value, json};
+use serde_json::json;
 
 use super::run_spec::is_enabled;
 use super::*;
 use crate::spec::job_labels::CRON_LABEL;
+use crate::spec::{Node, Service, Spec, Task};
 
 pub(super) const NAME: &str = "shop_report";
 pub(super) const SECOND: u64 = 1000;
@@ -26,9 +27,9 @@ fn stamp(time: u64) -> String {
 /// What a server still has to do of a round.
 enum Work {
     Store(Option<Job>, u64),
-    Create(Value),
-    Enable(Value),
-    RemoveObsolete(Vec<Value>),
+    Create(Spec),
+    Enable(Service),
+    RemoveObsolete(Vec<Service>),
 }
 
 pub(super) struct World {
@@ -46,9 +47,9 @@ pub(super) struct World {
 
 impl World {
     pub(super) fn new(now: &str, labels: &[(&str, &str)]) -> Self {
-        let node = json!({
+        let node = Node(json!({
             "ID": "n1", "Description": { "Hostname": "w1" }, "Status": { "State": "ready" },
-        });
+        }));
         let mut world = Self {
             now: at(now),
             swarm: Observation {
@@ -71,7 +72,9 @@ impl World {
         for (key, value) in labels {
             spec["Labels"][*key] = json!(value);
         }
-        self.swarm.templates = vec![json!({ "Spec": spec, "UpdatedAt": stamp(self.now) })];
+        self.swarm.templates = vec![Service(
+            json!({ "Spec": spec, "UpdatedAt": stamp(self.now) }),
+        )];
     }
 
     pub(super) fn job(&self) -> &Job {
@@ -105,13 +108,14 @@ impl World {
                 let is_free = runs
                     .iter()
                     .all(|service| service["Spec"]["Name"] != spec["Name"]);
-                let service = json!({ "ID": self.services_created.to_string(), "Spec": spec });
+                let service =
+                    Service(json!({ "ID": self.services_created.to_string(), "Spec": spec }));
                 runs.extend(is_free.then_some(service));
             }
             // Swarm compares the versions. Any update that it accepts starts a task.
             Some(Work::Enable(seen)) => {
                 if let Some(service) = runs.iter_mut().find(|service| **service == seen) {
-                    enable(&mut service["Spec"]);
+                    enable(service.spec_mut());
                     service["Version"] = json!(service["Version"].as_u64().unwrap_or(0) + 1);
                     let service = service.clone();
                     self.start_task(&service);
@@ -129,15 +133,15 @@ impl World {
         }
     }
 
-    fn start_task(&mut self, service: &Value) {
-        assert!(is_enabled(&service["Spec"]));
+    fn start_task(&mut self, service: &Service) {
+        assert!(is_enabled(Spec::from_json(&service["Spec"])));
         let name = service["Spec"]["Name"].as_str().unwrap();
         self.started.push(name.rsplit('-').next().unwrap().into());
-        self.swarm.tasks.push(json!({
+        self.swarm.tasks.push(Task(json!({
             "ID": "t", "ServiceID": service["ID"], "NodeID": "n1", "CreatedAt": stamp(self.now),
             "Status": { "State": "running", "ContainerStatus": {} },
             "left": self.task.0,
-        }));
+        })));
     }
 
     /// Lets time pass for the tasks, while no server acts.
@@ -237,6 +241,6 @@ fn j1_a_paused_leader_cannot_start_a_run_that_has_ended() {
         }
         world.run_for(MINUTE, SECOND);
         assert_eq!(world.started, ["202612270300"], "{parts}");
-        assert_eq!(world.swarm.runs, Vec::<Value>::new(), "{parts}");
+        assert_eq!(world.swarm.runs, [], "{parts}");
     }
 }

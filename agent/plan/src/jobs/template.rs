@@ -4,16 +4,16 @@ use serde_json::{Value, json};
 use swarmer_core::config::distance;
 
 use super::schedule::Settings;
-use crate::spec::job_labels::{CRON_LABEL, LABELS, is_template, move_labels};
+use crate::spec::Spec;
+use crate::spec::job_labels::{CRON_LABEL, LABELS};
 use crate::spec::stack::{Condition, Stack};
-use crate::spec::views::SpecView;
 use crate::stacks::stack_changes::{Act, StackPlan, StackProblem};
 
 /// Turns the stack's scheduled jobs into templates that run no task, and returns their problems.
 pub fn prepare(stack: &mut Stack) -> Vec<StackProblem> {
     let mut problems = Vec::new();
     for (name, spec) in &mut stack.services {
-        move_labels(spec);
+        spec.move_job_labels();
         let mut add = |problem: fn(&str, String) -> StackProblem, what: String| {
             problems.push(StackProblem {
                 service: Some(name.clone()),
@@ -23,7 +23,7 @@ pub fn prepare(stack: &mut Stack) -> Vec<StackProblem> {
         if let Some(error) = label_error(spec) {
             add(StackProblem::failure, error);
         }
-        if !is_template(spec) {
+        if !spec.is_job_template() {
             continue;
         }
         let invalid = Settings::of(spec).validate().err();
@@ -45,19 +45,19 @@ pub fn prepare(stack: &mut Stack) -> Vec<StackProblem> {
             let ignored = "the restart policy is ignored, because a scheduled job is never retried";
             add(StackProblem::warning, ignored.to_owned());
         }
-        SpecView::set_mode(spec, json!({ "Replicated": { "Replicas": 0 } }));
+        spec.set_mode(json!({ "Replicated": { "Replicas": 0 } }));
         spec["TaskTemplate"]["RestartPolicy"] = json!({ "Condition": "none" });
     }
     problems
 }
 
 /// Finds a label that was meant for a job, but has no effect.
-fn label_error(spec: &Value) -> Option<String> {
-    let labels = [SpecView(spec).labels(), SpecView(spec).container().labels()];
+fn label_error(spec: &Spec) -> Option<String> {
+    let labels = [spec.labels(), spec.container().labels()];
     let labels = labels.into_iter().filter_map(Value::as_object);
     labels.flat_map(|labels| labels.keys()).find_map(|key| {
         if LABELS.contains(&key.as_str()) {
-            return (!is_template(spec))
+            return (!spec.is_job_template())
                 .then(|| format!("{key}: the label {CRON_LABEL} is missing"));
         }
         let lower = key.to_ascii_lowercase();
@@ -70,8 +70,7 @@ fn label_error(spec: &Value) -> Option<String> {
 }
 
 /// Finds a setting that a scheduled job cannot have.
-fn conflict(spec: &Value) -> Option<String> {
-    let spec = SpecView(spec);
+fn conflict(spec: &Spec) -> Option<String> {
     let conflict = if spec.is_global() || spec.is_global_job() {
         "runs one task, not one on each node: remove deploy.mode"
     } else if spec.replicas().max(spec.total_completions()) > Some(1) {
@@ -87,8 +86,8 @@ fn conflict(spec: &Value) -> Option<String> {
 }
 
 /// Why a template in the Swarm cannot be scheduled.
-pub fn error(name: &str, spec: &Value) -> Option<String> {
-    let replicas = SpecView(spec).replicas();
+pub fn error(name: &str, spec: &Spec) -> Option<String> {
+    let replicas = spec.replicas();
     let unscheduled = match replicas {
         Some(0) => None,
         Some(_) => Some(format!(

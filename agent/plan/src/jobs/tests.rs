@@ -3,6 +3,7 @@ use swarmer_core::model::{NodeId, Severity};
 
 use super::simulation::{DAY, HOUR, MINUTE, NAME, SECOND, World, at};
 use super::*;
+use crate::spec::Service;
 use crate::spec::job_labels::{CRON_LABEL, TIME_ZONE_LABEL, TIMEOUT_LABEL};
 use crate::spec::one_off::is_run;
 use crate::spec::pins::ServiceVolumes;
@@ -260,7 +261,7 @@ fn a_run_that_is_created_while_its_job_is_removed_never_starts() {
     let Some(Action::Create { template, name }) = claim.action else {
         panic!("{claim:?}");
     };
-    let service = json!({ "ID": "1", "Spec": run_spec(template, &name, |_| false) });
+    let service = Service(json!({ "ID": "1", "Spec": run_spec(template, &name, |_| false) }));
     world.job = claim.job;
     world.swarm.runs.push(service);
     world.swarm.templates.clear();

@@ -11,8 +11,8 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use swarmer_core::proxy::protocol::PORT;
 
+use crate::spec::Node;
 use crate::spec::json::{items, string};
-use crate::spec::node::NodeView;
 use crate::spec::views::NetworkView;
 use crate::volumes::replication::TUNNEL_PORT;
 /// The name of the nftables table, in the family `inet`.
@@ -71,7 +71,7 @@ pub struct SwarmPeers {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Observation {
     /// A manager's response to `GET /nodes`.
-    Nodes(Value),
+    Nodes(Vec<Node>),
     /// A worker's response to `GET /networks`, which lists the peers of its overlay networks. A removed node stays a
     /// peer while its gossip is accepted, so a worker relies on this only if no server has the list.
     Networks(Value),
@@ -86,8 +86,9 @@ impl SwarmPeers {
     /// managers that it needs to regain it.
     pub fn observe(&mut self, observation: &Observation) {
         let found: BTreeSet<IpAddr> = match observation {
-            Observation::Nodes(nodes) => items(nodes)
-                .flat_map(|node| [NodeView(node).address(), NodeView(node).manager_address()])
+            Observation::Nodes(nodes) => nodes
+                .iter()
+                .flat_map(|node| [node.address(), node.manager_address()])
                 .filter_map(address)
                 .collect(),
             Observation::Networks(networks) => items(networks)
@@ -257,10 +258,12 @@ mod tests {
 
     #[test]
     fn n2_only_a_complete_list_removes_a_node_of_the_swarm() {
-        let nodes = json!([
-            { "Status": { "Addr": "0.0.0.0" }, "ManagerStatus": { "Addr": "192.0.2.2:2377" } },
-            { "Status": { "Addr": "192.0.2.3" } },
-        ]);
+        let nodes = vec![
+            Node(
+                json!({ "Status": { "Addr": "0.0.0.0" }, "ManagerStatus": { "Addr": "192.0.2.2:2377" } }),
+            ),
+            Node(json!({ "Status": { "Addr": "192.0.2.3" } })),
+        ];
         let networks = json!([{ "Peers": [{ "IP": "192.0.2.4" }, { "IP": "192.0.2.5" }] }, {}]);
         let alone = json!([{ "Peers": [{ "IP": "192.0.2.4" }] }]);
         let managers = vec!["[2001:db8::2]:2377".to_owned()];

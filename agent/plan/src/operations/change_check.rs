@@ -3,7 +3,6 @@
 //! A server runs this check before each such change. The CLI and the web UI show the result before they ask for it.
 
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
 
 use super::Obstacle;
 use super::selection::name;
@@ -11,14 +10,11 @@ use super::start_check::{self, StartRisk};
 use super::task::{Task, written_data};
 use crate::deploys::finished::{failure_code, is_finished};
 use crate::risks::{DATA_NOT_PINNED, DATA_STRANDED, Risk, WRITER_ADDED};
-use crate::spec::job_labels::is_template;
-use crate::spec::node::{Availability, NodeView};
+use crate::spec::node::Availability;
 use crate::spec::one_off::{is_run, is_run_of};
 use crate::spec::pins::ServiceVolumes;
-use crate::spec::placement::meets;
 use crate::spec::replicas::Replicas;
-use crate::spec::stopped::is_stopped;
-use crate::spec::views::{ServiceView, SpecView, spec_of};
+use crate::spec::{Node, Service, Spec};
 
 /// A change of one service, outside a deploy.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -36,9 +32,9 @@ pub enum ServiceChange {
 
 impl ServiceChange {
     /// The specification with which this change starts a service that has no tasks, apart from its replica count.
-    pub fn started_spec<'s>(&self, service: &'s Value) -> Option<&'s Value> {
-        let spec = spec_of(service);
-        let previous = ServiceView(service).previous_spec().0;
+    pub fn started_spec<'s>(&self, service: &'s Service) -> Option<&'s Spec> {
+        let spec = service.spec();
+        let previous = service.previous_spec();
         match self {
             Self::Start => Some(spec),
             Self::Replicas(1..) => start_check::is_idle(spec).then_some(spec),
@@ -93,20 +89,20 @@ impl ChangeCheck {
 /// A service and its surroundings.
 pub struct ServiceState<'a> {
     /// As Docker lists it.
-    pub service: &'a Value,
+    pub service: &'a Service,
     pub tasks: &'a [Task],
     /// The tasks of the service's `swarmer run` commands.
     pub run_tasks: &'a [Task],
     /// Docker's list of nodes.
-    pub nodes: &'a [Value],
+    pub nodes: &'a [Node],
     /// Takes a node's ID in the Swarm.
     pub is_reachable: &'a dyn Fn(&str) -> bool,
 }
 
 impl ServiceState<'_> {
     /// `writers` has the running services that write to the data of [`ServiceChange::started_spec`].
-    pub fn check(&self, change: &ServiceChange, mut writers: Vec<Value>) -> ChangeCheck {
-        let spec = spec_of(self.service);
+    pub fn check(&self, change: &ServiceChange, mut writers: Vec<Spec>) -> ChangeCheck {
+        let spec = self.service.spec();
         let checked = match change {
             ServiceChange::Replicas(count) => self.scale(*count),
             ServiceChange::Restart => self.restart(),
@@ -122,7 +118,7 @@ impl ServiceState<'_> {
         if let Some(wanted) = change.started_spec(self.service) {
             if *change != ServiceChange::Start {
                 // `second_writer` has reported the runs.
-                writers.retain(|other| !is_run_of(SpecView(other).name(), name(self.service)));
+                writers.retain(|other| !is_run_of(other.name(), name(self.service)));
             }
             let risks = start_check::risks(spec, wanted, &writers).into_iter();
             check.add(risks.map(StartRisk::into_risk));
@@ -132,14 +128,14 @@ impl ServiceState<'_> {
 
     fn scale(&self, replicas: u64) -> Result<ChangeCheck, Obstacle> {
         let name = name(self.service);
-        let spec = spec_of(self.service);
+        let spec = self.service.spec();
         // Scaling to 0 repairs a job to which plain Docker has given replicas. It never pauses the schedule.
-        let is_repair = replicas == 0 && SpecView(spec).replicas() > Some(0);
-        if is_template(spec) && !is_repair {
+        let is_repair = replicas == 0 && spec.replicas() > Some(0);
+        if spec.is_job_template() && !is_repair {
             return Err(scheduled_job(name, "scaled"));
         }
         if Replicas::of_spec(spec).is_none() {
-            return Err(match SpecView(spec).mode().get("Global") {
+            return Err(match spec.mode().get("Global") {
                 Some(_) => Obstacle::new(
                     format!(
                         "{name} cannot be scaled: a global service runs one task on every node"
@@ -160,10 +156,10 @@ impl ServiceState<'_> {
                 format!("To run it once more, use `swarmer run {name}`."),
             ));
         }
-        let fits = |node: &Value| {
-            NodeView(node).has_availability(Availability::Active)
-                && (self.is_reachable)(NodeView(node).id())
-                && SpecView(spec).constraints().all(|text| meets(node, text))
+        let fits = |node: &Node| {
+            node.has_availability(Availability::Active)
+                && (self.is_reachable)(node.id())
+                && spec.constraints().all(|text| node.meets(text))
         };
         let mut check = ChangeCheck {
             has_no_node: replicas > 0 && !self.nodes.iter().any(fits),
@@ -175,8 +171,8 @@ impl ServiceState<'_> {
 
     fn restart(&self) -> Result<ChangeCheck, Obstacle> {
         let name = name(self.service);
-        let spec = spec_of(self.service);
-        if is_template(spec) {
+        let spec = self.service.spec();
+        if spec.is_job_template() {
             return Err(scheduled_job(name, "restarted"));
         }
         if let Some(obstacle) = nothing_to_restart(self.service, name) {
@@ -193,7 +189,7 @@ impl ServiceState<'_> {
 
     /// A stop has the risks of a restart, because the next start creates new tasks.
     fn stop(&self) -> Result<ChangeCheck, Obstacle> {
-        let spec = spec_of(self.service);
+        let spec = self.service.spec();
         match unstoppable(spec) {
             Some(obstacle) => Err(obstacle),
             None => Ok(ChangeCheck {
@@ -205,9 +201,9 @@ impl ServiceState<'_> {
 
     /// Swarm restores the whole previous specification, with its replica count and its rollback policy.
     fn roll_back(&self) -> ChangeCheck {
-        let spec = spec_of(self.service);
-        let previous = ServiceView(self.service).previous_spec().0;
-        let mut check = if SpecView(spec).template() == SpecView(previous).template() {
+        let spec = self.service.spec();
+        let previous = self.service.previous_spec();
+        let mut check = if spec.template() == previous.template() {
             ChangeCheck::default()
         } else {
             self.replace_tasks(previous, "RollbackConfig")
@@ -218,7 +214,7 @@ impl ServiceState<'_> {
     }
 
     /// The risk of running `spec` with this many replicas.
-    fn second_writer(&self, spec: &Value, replicas: u64) -> Option<Risk> {
+    fn second_writer(&self, spec: &Spec, replicas: u64) -> Option<Risk> {
         let name = name(self.service);
         let present = Replicas::of_service(self.service)?.asked;
         let mut data = written_data(spec);
@@ -245,7 +241,7 @@ impl ServiceState<'_> {
     }
 
     /// The risks of replacing the service's tasks with tasks of `spec`. `policy` is the field with the update order.
-    fn replace_tasks(&self, spec: &Value, policy: &str) -> ChangeCheck {
+    fn replace_tasks(&self, spec: &Spec, policy: &str) -> ChangeCheck {
         let name = name(self.service);
         let data = written_data(spec);
         let volumes = ServiceVolumes::of(name, spec);
@@ -276,14 +272,14 @@ impl ServiceState<'_> {
 
     /// The IDs of the nodes that accept new tasks.
     fn usable_nodes(&self) -> impl Iterator<Item = &str> {
-        let nodes = self.nodes.iter().map(NodeView);
-        let active = nodes.filter(|node| node.is_active()).map(NodeView::id);
+        let nodes = self.nodes.iter();
+        let active = nodes.filter(|node| node.is_active()).map(Node::id);
         active.filter(|id| (self.is_reachable)(id))
     }
 
     /// Describes data that a new task could not reach. The text lacks its subject, the service.
     fn stranded_data(&self) -> Option<String> {
-        let data = written_data(spec_of(self.service));
+        let data = written_data(self.service.spec());
         let mut running = self
             .tasks
             .iter()
@@ -299,9 +295,9 @@ impl ServiceState<'_> {
 }
 
 /// Why a restart would start no task. `short` is the name by which the operator addresses the service.
-pub fn nothing_to_restart(service: &Value, short: &str) -> Option<Obstacle> {
+pub fn nothing_to_restart(service: &Service, short: &str) -> Option<Obstacle> {
     let name = name(service);
-    let spec = spec_of(service);
+    let spec = service.spec();
     if failure_code(spec).is_some() {
         let next =
             "Run it again with `swarmer up`. If it must keep running, give it `restart: always`.";
@@ -311,20 +307,20 @@ pub fn nothing_to_restart(service: &Value, short: &str) -> Option<Obstacle> {
         let next = format!("Run it again with `swarmer run {short}`.");
         return Some(Obstacle::new(format!("{name} has finished"), next));
     }
-    if is_stopped(spec) && !is_template(spec) {
+    if spec.is_stopped() && !spec.is_job_template() {
         let next = format!("Start it with `swarmer start {short}`.");
         return Some(Obstacle::new(format!("{name} is stopped"), next));
     }
-    (SpecView(spec).replicas() == Some(0) && !is_template(spec)).then(|| {
+    (spec.replicas() == Some(0) && !spec.is_job_template()).then(|| {
         let next = format!("Start it with `swarmer scale {short}=1`.");
         Obstacle::new(format!("{name} has no replicas"), next)
     })
 }
 
 /// Any update of a Swarm job would run it again, and so would one of a run.
-pub fn unstoppable(spec: &Value) -> Option<Obstacle> {
-    let name = SpecView(spec).name();
-    let is_job = Replicas::of_spec(spec).is_none() && !SpecView(spec).is_global();
+pub fn unstoppable(spec: &Spec) -> Option<Obstacle> {
+    let name = spec.name();
+    let is_job = Replicas::of_spec(spec).is_none() && !spec.is_global();
     (is_job || is_run(name)).then(|| {
         Obstacle::new(
             format!("{name} cannot be stopped: it runs once, and ends by itself"),

@@ -28,6 +28,7 @@ mod tests {
 
     use super::*;
     use crate::policy::{Cluster, Owners};
+    use crate::spec::Spec;
     use crate::spec::labels::STACK_LABEL;
 
     #[test]
@@ -35,7 +36,9 @@ mod tests {
         let service = |name: &str, mounts| {
             let container = json!({ "Image": "wiki:1", "Mounts": mounts });
             let labels = json!({ STACK_LABEL: "wiki" });
-            json!({ "Name": name, "Labels": labels, "TaskTemplate": { "ContainerSpec": container } })
+            Spec(
+                json!({ "Name": name, "Labels": labels, "TaskTemplate": { "ContainerSpec": container } }),
+            )
         };
         let host = json!([{ "Type": "bind", "Source": "/srv", "Target": "/srv" }]);
         let services = vec![service("wiki_web", json!([])), service("wiki_files", host)];

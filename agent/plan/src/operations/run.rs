@@ -8,14 +8,14 @@
 pub mod mounts;
 pub mod request;
 /// Why the cluster has stopped a run's container. `task` is its task, and `nodes` are the Swarm's nodes.
-pub fn stop_reason(task: Option<&Task>, nodes: &[Value]) -> Option<String> {
+pub fn stop_reason(task: Option<&Task>, nodes: &[Node]) -> Option<String> {
     let Some(task) = task else {
         return Some("its temporary service was removed".to_owned());
     };
     if !task.was_given_up() {
         return None;
     }
-    let Some(node) = find_node(nodes, &task.node).map(NodeView) else {
+    let Some(node) = find_node(nodes, &task.node) else {
         return Some("its node has left the Swarm".to_owned());
     };
     let name = node.hostname();
@@ -41,16 +41,14 @@ use super::selection::{name, stack};
 use super::task::{Task, written_data};
 use crate::access::containers::inherit_access;
 use crate::spec::json::{items, string};
-use crate::spec::node::{NodeView, find_node};
+use crate::spec::node::find_node;
 use crate::spec::one_off::{DETACHED, RUN_LABEL, RUN_STACK_LABEL, SCHEDULED, is_run};
-use crate::spec::pins::{ServiceVolumes, constraint, set_pin};
+use crate::spec::pins::{ServiceVolumes, constraint};
 use crate::spec::replicas::FAILOVER_LABEL;
-use crate::spec::slow_stop;
 use crate::spec::stopped::NO_NODE;
 use crate::spec::task::TaskState;
-use crate::spec::views::{
-    ContainerSpecView, MountView, ServiceView, SpecView, networks_without_aliases, spec_of,
-};
+use crate::spec::views::{ContainerSpecView, MountView};
+use crate::spec::{Node, Service, Spec, slow_stop};
 use crate::volumes::Summary;
 
 pub const SHELL: &str = "/bin/sh";
@@ -84,7 +82,7 @@ pub enum MainProcess {
 
 pub struct Run<'a> {
     /// The original service, and its tasks, oldest first.
-    pub service: &'a Value,
+    pub service: &'a Service,
     pub tasks: &'a [Task],
     /// The Swarm IDs of the nodes that are reachable and accept tasks.
     pub usable_nodes: Vec<&'a str>,
@@ -102,7 +100,7 @@ impl Run<'_> {
     /// What the operator has to confirm: the service's own command would write to its data a second time.
     pub fn risk(&self) -> Option<String> {
         let name = name(self.service);
-        let data = written_data(spec_of(self.service));
+        let data = written_data(self.service.spec());
         let is_own_command =
             self.overrides.command.is_empty() && self.overrides.entrypoint.is_none();
         let is_risky =
@@ -111,10 +109,10 @@ impl Run<'_> {
     }
 
     /// The specification of the temporary service. `owner` is a session's ID or [`DETACHED`].
-    pub fn spec(&self, name: &str, owner: &str, main: MainProcess) -> Result<Value, Obstacle> {
-        let original = spec_of(self.service);
-        let task = SpecView(original).template();
-        let mut spec = json!({
+    pub fn spec(&self, name: &str, owner: &str, main: MainProcess) -> Result<Spec, Obstacle> {
+        let original = self.service.spec();
+        let task = original.template();
+        let mut spec = Spec(json!({
             "Name": name,
             "Labels": {
                 RUN_LABEL: owner,
@@ -127,25 +125,25 @@ impl Run<'_> {
             "EndpointSpec": { "Mode": "dnsrr" },
             "TaskTemplate": {
                 "ContainerSpec": self.container(main),
-                "Networks": networks_without_aliases(original),
+                "Networks": original.networks_without_aliases(),
                 "Resources": { "Limits": task.limits() },
                 "RestartPolicy": { "Condition": "none" },
                 "Placement": {
                     "Constraints": self.constraints()?,
-                    "Platforms": SpecView(original).platforms(),
+                    "Platforms": original.platforms(),
                 },
                 "LogDriver": task.log_driver(),
             },
-        });
+        }));
         inherit_access(&mut spec, original);
         for volume in self.pins() {
-            set_pin(&mut spec, &volume.name, Some(&constraint(&volume.name)));
+            spec.set_pin(&volume.name, Some(&constraint(&volume.name)));
         }
         Ok(spec)
     }
 
     fn container(&self, main: MainProcess) -> Map<String, Value> {
-        let original = ServiceView(self.service).spec().container().0;
+        let original = self.service.spec().container().0;
         // A volume such as `data-{{.Service.Name}}` must be that of the original service.
         let expanded = original
             .to_string()
@@ -211,7 +209,7 @@ impl Run<'_> {
 
     /// The entrypoint with its arguments, by Docker's rules. `image` is the image's configuration.
     pub fn command(&self, image: &Value) -> Vec<String> {
-        let container = ServiceView(self.service).spec().container().0;
+        let container = self.service.spec().container().0;
         let (entrypoint, default) = match (&self.overrides.entrypoint, words(&container["Command"]))
         {
             (Some(entrypoint), _) => (Some(entrypoint.clone()), None),
@@ -231,7 +229,7 @@ impl Run<'_> {
 
     /// The pinned volumes that the run uses. A job may lack their constraints.
     fn pins(&self) -> impl Iterator<Item = &Summary> {
-        let service = ServiceVolumes::of(name(self.service), spec_of(self.service));
+        let service = ServiceVolumes::of(name(self.service), self.service.spec());
         let all = self.pinned_volumes.iter();
         let added = &self.overrides.mounts;
         all.filter(move |volume| {
@@ -273,8 +271,8 @@ impl Run<'_> {
     /// Without a pinned volume, the run goes to the node of a task, which has the image and any unpinned data.
     fn constraints(&self) -> Result<Vec<String>, Obstacle> {
         let name = name(self.service);
-        let spec = spec_of(self.service);
-        let own = SpecView(spec).constraints();
+        let spec = self.service.spec();
+        let own = spec.constraints();
         let own = own.filter(|text| *text != NO_NODE && !slow_stop::is_constraint(text));
         let mut constraints: Vec<String> = own.map(str::to_owned).collect();
         constraints.extend(
@@ -356,7 +354,7 @@ pub fn start(task: &Task, main: MainProcess, elapsed: Duration) -> Start {
 
 /// Whether the servers remove this service, because its client is gone or its detached command ended long ago.
 pub fn is_abandoned(
-    service: &Value,
+    service: &Service,
     tasks: &[Task],
     has_session: impl Fn(&str) -> bool,
     now: u64,
@@ -364,9 +362,9 @@ pub fn is_abandoned(
     let is_over = |task: &Task| task.has_ended() && now.saturating_sub(task.since) > DETACHED_KEPT;
     let mut own = tasks
         .iter()
-        .filter(|task| ServiceView(service).id() == task.service_id)
+        .filter(|task| service.id() == task.service_id)
         .peekable();
-    match ServiceView(service).find_label(RUN_LABEL) {
+    match service.find_label(RUN_LABEL) {
         _ if !is_run(name(service)) => false,
         Some(DETACHED) => own.peek().is_some() && own.all(is_over),
         Some(SCHEDULED) | None => false,

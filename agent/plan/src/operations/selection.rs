@@ -1,31 +1,30 @@
 //! Finds the services that a command line names. `project` is the stack of the current directory or of `-p`.
 
-use serde_json::Value;
 use swarmer_core::config::distance;
 
 use super::Obstacle;
+use crate::spec::Service;
 use crate::spec::one_off::is_run;
-use crate::spec::views::ServiceView;
 
 const LIST_ALL: &str = "Run `swarmer ps` to list all services.";
 
-pub fn name(service: &Value) -> &str {
-    ServiceView(service).name()
+pub fn name(service: &Service) -> &str {
+    service.name()
 }
 
-pub fn stack(service: &Value) -> Option<&str> {
-    ServiceView(service).spec().stack()
+pub fn stack(service: &Service) -> Option<&str> {
+    service.spec().stack()
 }
 
 /// The name in the Compose file.
-fn short_name(service: &Value) -> &str {
+fn short_name(service: &Service) -> &str {
     let short =
         stack(service).and_then(|stack| name(service).strip_prefix(stack)?.strip_prefix('_'));
     short.unwrap_or(name(service))
 }
 
 /// The shortest name under which the operator can address the service.
-pub fn display_name<'s>(service: &'s Value, project: Option<&str>) -> &'s str {
+pub fn display_name<'s>(service: &'s Service, project: Option<&str>) -> &'s str {
     if project.is_some() && stack(service) == project {
         short_name(service)
     } else {
@@ -35,12 +34,12 @@ pub fn display_name<'s>(service: &'s Value, project: Option<&str>) -> &'s str {
 
 /// A short name never selects a service of another stack, even if only one stack has such a service.
 pub fn one<'s>(
-    services: &'s [Value],
+    services: &'s [Service],
     project: Option<&str>,
     wanted: &str,
-) -> Result<&'s Value, Obstacle> {
+) -> Result<&'s Service, Obstacle> {
     let in_project =
-        |service: &&Value| stack(service) == project && display_name(service, project) == wanted;
+        |service: &&Service| stack(service) == project && display_name(service, project) == wanted;
     let found = services.iter().find(in_project);
     let found = found.or_else(|| services.iter().find(|service| name(service) == wanted));
     found.ok_or_else(|| unknown(services, project, wanted))
@@ -48,11 +47,11 @@ pub fn one<'s>(
 
 /// Each name is a service or a whole stack. Without names, the result is the project's services.
 pub fn several<'s>(
-    services: &'s [Value],
+    services: &'s [Service],
     project: Option<&str>,
     names: &[String],
-) -> Result<Vec<&'s Value>, Obstacle> {
-    let of_stack = |wanted: &str| -> Vec<&'s Value> {
+) -> Result<Vec<&'s Service>, Obstacle> {
+    let of_stack = |wanted: &str| -> Vec<&'s Service> {
         let all = services.iter();
         all.filter(|service| stack(service) == Some(wanted))
             .collect()
@@ -89,8 +88,8 @@ fn not_deployed(project: &str) -> Obstacle {
     )
 }
 
-fn unknown(services: &[Value], project: Option<&str>, wanted: &str) -> Obstacle {
-    let is_own = |service: &Value| project.is_some() && stack(service) == project;
+fn unknown(services: &[Service], project: Option<&str>, wanted: &str) -> Obstacle {
+    let is_own = |service: &Service| project.is_some() && stack(service) == project;
     let scored = services.iter().filter(|service| !is_run(name(service)));
     let scored = scored.filter_map(|service| {
         let spellings = [name(service), short_name(service)].into_iter();
@@ -133,7 +132,7 @@ mod tests {
     fn names_select_services_and_typos_get_the_nearest_name() {
         let services = ["shop_web", "shop_db", "blog_db", "blog_cache", "web"].map(|name| {
             let stack = name.split_once('_').map(|(stack, _)| stack);
-            json!({ "Spec": { "Name": name, "Labels": { STACK_LABEL: stack } } })
+            Service(json!({ "Spec": { "Name": name, "Labels": { STACK_LABEL: stack } } }))
         });
         let shop = Some("shop");
         for (project, names, expected) in [

@@ -1,14 +1,11 @@
 //! Decides whether a service without tasks may start. `start`, `scale`, deploys, rollbacks and runs all use this check.
 
-use serde_json::Value;
-
 use super::stop::second_writer;
 use crate::deploys::finished::is_finished;
 use crate::risks::{DATA_MISSING, Risk, WRITER_ADDED};
-use crate::spec::job_labels::is_template;
+use crate::spec::Spec;
 use crate::spec::stack::Stack;
-use crate::spec::stopped::{MISSING_DATA_LABEL, NOT_RESTORED, is_held_by_restore, is_stopped};
-use crate::spec::views::{ServiceView, SpecView, spec_of};
+use crate::spec::stopped::{MISSING_DATA_LABEL, NOT_RESTORED};
 use crate::stacks::observation::Observation;
 
 /// Each risk has a sentence for the operator.
@@ -29,18 +26,18 @@ impl StartRisk {
 }
 
 /// Whether the service is stopped or scaled to 0. Scheduled jobs and finished commands always have 0 replicas.
-pub fn is_idle(spec: &Value) -> bool {
+pub fn is_idle(spec: &Spec) -> bool {
     let is_scaled_to_zero =
-        SpecView(spec).replicas() == Some(0) && !is_template(spec) && !is_finished(spec);
-    is_stopped(spec) || is_held_by_restore(spec) || is_scaled_to_zero
+        spec.replicas() == Some(0) && !spec.is_job_template() && !is_finished(spec);
+    spec.is_stopped() || spec.is_held_by_restore() || is_scaled_to_zero
 }
 
 /// The command that starts an idle service.
-pub fn start_command(spec: &Value) -> String {
-    let name = SpecView(spec).name();
-    if is_held_by_restore(spec) {
+pub fn start_command(spec: &Spec) -> String {
+    let name = spec.name();
+    if spec.is_held_by_restore() {
         format!("docker service update --constraint-rm {NOT_RESTORED} {name}")
-    } else if is_stopped(spec) {
+    } else if spec.is_stopped() {
         format!("swarmer start {name}")
     } else {
         format!("swarmer scale {name}=1")
@@ -48,23 +45,23 @@ pub fn start_command(spec: &Value) -> String {
 }
 
 /// The risk of starting the service, or a run of it, after a restore that has not brought back its data.
-pub fn missing_data(present: &Value) -> Option<String> {
-    let reasons = SpecView(present).find_label(MISSING_DATA_LABEL)?;
+pub fn missing_data(present: &Spec) -> Option<String> {
+    let reasons = present.find_label(MISSING_DATA_LABEL)?;
     is_idle(present).then(|| {
         format!(
             "{} may start without its data, which the restore has not brought back: {reasons}.",
-            SpecView(present).name()
+            present.name()
         )
     })
 }
 
 /// Whether replacing the `present` specification with the `wanted` one starts the service.
-pub fn starts(present: &Value, wanted: &Value) -> bool {
+pub fn starts(present: &Spec, wanted: &Spec) -> bool {
     is_idle(present) && wanted.is_object() && !is_idle(wanted)
 }
 
 /// The risks of a start. `writers` has the specifications of the running services that write to the same data.
-pub fn risks(present: &Value, wanted: &Value, writers: &[Value]) -> Vec<StartRisk> {
+pub fn risks(present: &Spec, wanted: &Spec, writers: &[Spec]) -> Vec<StartRisk> {
     let missing = missing_data(present).map(StartRisk::MissingData);
     let writers = writers
         .iter()
@@ -76,10 +73,10 @@ pub fn risks(present: &Value, wanted: &Value, writers: &[Value]) -> Vec<StartRis
 pub fn keep_missing_data_labels(stack: &mut Stack, present: &Observation) {
     for (name, spec) in stack.services.iter_mut().filter(|(_, spec)| is_idle(spec)) {
         if let Some(service) = present.service(name)
-            && let Some(reasons) = ServiceView(service).labels().get(MISSING_DATA_LABEL)
-            && is_idle(spec_of(service))
+            && let Some(reasons) = service.labels().get(MISSING_DATA_LABEL)
+            && is_idle(service.spec())
         {
-            SpecView::set_label(spec, MISSING_DATA_LABEL, reasons.clone());
+            spec.set_label(MISSING_DATA_LABEL, reasons.clone());
         }
     }
 }
@@ -89,25 +86,25 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::spec::stopped::stop;
+    use crate::spec::Service;
 
-    fn replicated(count: u64) -> Value {
-        json!({ "Name": "db", "Mode": { "Replicated": { "Replicas": count } } })
+    fn replicated(count: u64) -> Spec {
+        Spec(json!({ "Name": "db", "Mode": { "Replicated": { "Replicas": count } } }))
     }
 
-    fn marked(mut spec: Value) -> Value {
+    fn marked(mut spec: Spec) -> Spec {
         spec["Labels"][MISSING_DATA_LABEL] = json!("its volume has no backup");
         spec
     }
 
     #[test]
     fn every_start_of_a_service_without_its_data_is_a_risk() {
-        let stopped = |spec: &Value| {
+        let stopped = |spec: &Spec| {
             let mut spec = spec.clone();
-            stop(&mut spec, 1);
+            spec.stop(1);
             spec
         };
-        let global = json!({ "Name": "db", "Mode": { "Global": {} } });
+        let global = Spec(json!({ "Name": "db", "Mode": { "Global": {} } }));
         let mut job = replicated(0);
         job["Labels"] = json!({ "swarmer.cron": "@daily" });
         for (present, wanted, expected) in [
@@ -120,7 +117,7 @@ mod tests {
             // Plain Docker has started the service, and has left the label.
             (replicated(1), replicated(2), false),
         ] {
-            assert_eq!(risks(&present, &wanted, &[]), []);
+            assert_eq!(risks(&present, Spec::from_json(&wanted), &[]), []);
             let present = marked(present);
             let is_risk = starts(&present, &wanted) && risks(&present, &wanted, &[]).len() == 1;
             assert_eq!(is_risk, expected, "{present} to {wanted}");
@@ -130,7 +127,7 @@ mod tests {
     #[test]
     fn only_a_deploy_that_starts_the_service_removes_the_label() {
         let present = Observation {
-            services: vec![json!({ "Spec": marked(replicated(0)) })],
+            services: vec![Service(json!({ "Spec": marked(replicated(0)) }))],
             ..Observation::default()
         };
         for (count, expected) in [(0, marked(replicated(0))), (1, replicated(1))] {

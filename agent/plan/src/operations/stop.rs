@@ -2,12 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use serde_json::Value;
-
 use super::task::{Task, written_data};
+use crate::spec::Spec;
 use crate::spec::one_off::is_run_of;
 use crate::spec::pins::ServiceVolumes;
-use crate::spec::views::SpecView;
 
 /// For each service, the services that it depends on.
 pub type Dependencies = BTreeMap<String, BTreeSet<String>>;
@@ -57,9 +55,9 @@ impl StopProgress {
 
 /// The data that the `stopped` service would write to at the same time as `other`. That may be the service itself,
 /// whose previous container is still stopping.
-pub fn contested_data<'s>(stopped: &'s Value, other: &Value) -> Vec<&'s str> {
-    let name = SpecView(stopped).name();
-    let other_name = SpecView(other).name();
+pub fn contested_data<'s>(stopped: &'s Spec, other: &Spec) -> Vec<&'s str> {
+    let name = stopped.name();
+    let other_name = other.name();
     let volumes = ServiceVolumes::of(name, stopped);
     let theirs = written_data(other);
     let is_copy = other_name == name || is_run_of(other_name, name);
@@ -70,10 +68,10 @@ pub fn contested_data<'s>(stopped: &'s Value, other: &Value) -> Vec<&'s str> {
 }
 
 /// Describes what [`contested_data`] has found for a service that is running.
-pub fn second_writer(stopped: &Value, other: &Value) -> String {
-    let name = SpecView(stopped).name();
+pub fn second_writer(stopped: &Spec, other: &Spec) -> String {
+    let name = stopped.name();
     let data = contested_data(stopped, other);
-    let writer = match SpecView(other).name() {
+    let writer = match other.name() {
         other if other == name => "its previous container",
         other => other,
     };
@@ -151,7 +149,8 @@ mod tests {
             ("shared", "db2", "shared", false),
             ("shared", "db-run-0123456789ab", "shared", true),
         ] {
-            let found = !contested_data(&spec("db", own), &spec(other, theirs)).is_empty();
+            let found =
+                !contested_data(&Spec(spec("db", own)), &Spec(spec(other, theirs))).is_empty();
             assert_eq!(found, expected, "{own} {other} {theirs}");
         }
     }

@@ -1,11 +1,10 @@
 //! A Swarm task, and the choice of the replica that a command enters.
 
-use serde_json::Value;
-
 use super::Obstacle;
-use crate::spec::json::items;
-use crate::spec::task::{TaskState, TaskView};
-use crate::spec::views::{MountView, SpecView};
+use crate::spec;
+use crate::spec::Spec;
+use crate::spec::task::TaskState;
+use crate::spec::views::MountView;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Task {
@@ -29,15 +28,14 @@ pub struct Task {
 }
 
 impl Task {
-    /// Reads Docker's list of tasks, and sorts it by age, oldest first.
-    pub fn list(listed: &Value) -> Vec<Self> {
-        let mut tasks: Vec<Self> = items(listed).map(Self::of).collect();
+    /// Reads Docker's tasks, and sorts them by age, oldest first.
+    pub fn list(listed: &[spec::Task]) -> Vec<Self> {
+        let mut tasks: Vec<Self> = listed.iter().map(Self::of).collect();
         tasks.sort_by_key(|task| task.created);
         tasks
     }
 
-    fn of(task: &Value) -> Self {
-        let task = TaskView::of(task);
+    fn of(task: &spec::Task) -> Self {
         Self {
             id: task.id().to_owned(),
             service_id: task.service_id().to_owned(),
@@ -115,8 +113,8 @@ pub fn choose_replica<'t>(
 }
 
 /// The named volumes and the host directories that a service's containers may write to, except for caches.
-pub fn written_data(spec: &Value) -> Vec<&str> {
-    let mounts = SpecView(spec).mounts();
+pub fn written_data(spec: &Spec) -> Vec<&str> {
+    let mounts = spec.mounts();
     let sources = mounts
         .filter(|mount| mount.writes_data())
         .map(MountView::source);

@@ -2,21 +2,20 @@
 
 use std::collections::BTreeMap;
 
-use serde_json::Value;
 use swarmer_core::model::{ClusterStatus, is_alive};
 
 use crate::daemon_json::START_GUARD_MISSING;
 use crate::risks;
 use crate::spec::json::container_spec;
-use crate::spec::node::NodeView;
 use crate::spec::slow_stop::exclusive_data;
 use crate::spec::stack::Stack;
+use crate::spec::{Node, Spec};
 use crate::stacks::agent_ports::{allowed_nodes, node_list};
 use crate::stacks::stack_changes::{StackPlan, StackProblem};
 use crate::swarm::Nodes;
 
 /// The services that the plan writes, and that have data of their own.
-pub fn written_with_data<'s>(stack: &'s Stack, plan: &StackPlan) -> Vec<(&'s String, &'s Value)> {
+pub fn written_with_data<'s>(stack: &'s Stack, plan: &StackPlan) -> Vec<(&'s String, &'s Spec)> {
     let written = plan.services.iter().filter(|service| service.is_written());
     written
         .filter_map(|service| stack.services.get_key_value(&service.name))
@@ -38,13 +37,13 @@ pub fn unguarded_nodes<'s>(status: &'s ClusterStatus, nodes: &Nodes) -> BTreeMap
 
 /// `nodes` is Docker's list of the Swarm's nodes.
 pub fn unguarded_problems(
-    services: &[(&String, &Value)],
+    services: &[(&String, &Spec)],
     unguarded: &BTreeMap<String, &str>,
-    nodes: &Value,
+    nodes: &[Node],
 ) -> Vec<StackProblem> {
     let problems = services.iter().filter_map(|(service, spec)| {
         let allowed = allowed_nodes(spec, nodes).into_iter();
-        let names = allowed.filter_map(|node| unguarded.get(NodeView(node).id()).copied());
+        let names = allowed.filter_map(|node| unguarded.get(node.id()).copied());
         let names = node_list(&names.collect());
         let what = format!(
             "{service} can run on {names}, where Docker has no start guard, so two of its containers can write to its data at once. `swarmer status` shows the cause as soon as the node has data"
@@ -65,10 +64,10 @@ mod tests {
 
     #[test]
     fn v8_data_that_can_land_on_a_node_without_a_guard_is_a_risk() {
-        let nodes = json!([
-            { "ID": "a", "Description": { "Hostname": "s1" } },
-            { "ID": "b", "Description": { "Hostname": "w1" } },
-        ]);
+        let nodes = vec![
+            Node(json!({ "ID": "a", "Description": { "Hostname": "s1" } })),
+            Node(json!({ "ID": "b", "Description": { "Hostname": "w1" } })),
+        ];
         let unguarded = BTreeMap::from([("b".to_owned(), "w1")]);
         let name = "shop_db".to_owned();
         for (constraints, is_risk) in [
@@ -76,7 +75,8 @@ mod tests {
             (json!(["node.hostname == w1"]), true),
             (json!(["node.hostname == s1"]), false),
         ] {
-            let spec = json!({ "TaskTemplate": { "Placement": { "Constraints": constraints } } });
+            let spec =
+                Spec(json!({ "TaskTemplate": { "Placement": { "Constraints": constraints } } }));
             let problems = unguarded_problems(&[(&name, &spec)], &unguarded, &nodes);
             let codes: Vec<&str> = problems.iter().map(|risk| risk.code.as_str()).collect();
             let expected = is_risk.then_some(risks::START_GUARD_MISSING);

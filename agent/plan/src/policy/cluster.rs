@@ -3,14 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
 
 use super::owners::{Admission, Owners, lasting_uses};
 use super::resources::{Kind, Resource, claims, driver_volumes, stack_claims, uses};
 use crate::access::containers::has_full_access;
+use crate::spec::Spec;
 use crate::spec::one_off::RUN_STACK_LABEL;
 use crate::spec::stack::Stack;
-use crate::spec::views::SpecView;
 
 /// A named volume on one node.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -47,7 +46,7 @@ pub(super) enum Owner {
 #[derive(Debug, Default)]
 pub struct Cluster {
     /// The specifications of all services, with the names of their networks.
-    pub(super) services: Vec<Value>,
+    pub(super) services: Vec<Spec>,
     /// The claims of each service, with its stack.
     claims: Vec<(Option<String>, Resource)>,
     pub(super) owners: Owners,
@@ -67,11 +66,11 @@ impl Cluster {
         self.services.iter().any(has_full_access)
     }
 
-    pub fn new(mut services: Vec<Value>, owners: Owners) -> Self {
+    pub fn new(mut services: Vec<Spec>, owners: Owners) -> Self {
         // A run is a copy of its service, and has no stack label.
-        services.retain(|spec| SpecView(spec).labels()[RUN_STACK_LABEL].is_null());
+        services.retain(|spec| spec.labels()[RUN_STACK_LABEL].is_null());
         let claims = services.iter().flat_map(|spec| {
-            let stack = SpecView(spec).stack();
+            let stack = spec.stack();
             claims(spec)
                 .into_iter()
                 .map(move |claim| (stack.map(str::to_owned), claim))
@@ -84,9 +83,9 @@ impl Cluster {
         }
     }
 
-    pub(super) fn services_of<'s>(&'s self, stack: &'s str) -> impl Iterator<Item = &'s Value> {
+    pub(super) fn services_of<'s>(&'s self, stack: &'s str) -> impl Iterator<Item = &'s Spec> {
         let all = self.services.iter();
-        all.filter(move |spec| SpecView(spec).stack() == Some(stack))
+        all.filter(move |spec| spec.stack() == Some(stack))
     }
 
     pub(super) fn objects_named<'s>(
@@ -120,7 +119,7 @@ impl Cluster {
 
     pub(super) fn is_used_outside(&self, stack: &str, resource: &Resource) -> bool {
         let all = self.services.iter();
-        let mut others = all.filter(|spec| SpecView(spec).stack() != Some(stack));
+        let mut others = all.filter(|spec| spec.stack() != Some(stack));
         others.any(|spec| uses(spec).contains(resource))
     }
 
@@ -205,7 +204,7 @@ impl Cluster {
             .filter(|object| object.stack.as_ref() == Some(&stack.name));
         let running = self
             .services_of(&stack.name)
-            .map(|spec| (SpecView(spec).name(), spec));
+            .map(|spec| (spec.name(), spec));
         let running = running.filter(|(name, _)| !is_protected(name));
         Admission {
             running: running

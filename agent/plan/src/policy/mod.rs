@@ -30,13 +30,13 @@ pub use self::specs::host_access;
 use self::cluster::Owner;
 use self::resources::{files, uses};
 use super::stacks::stack_changes::{Act, StackPlan};
+use crate::spec::Spec;
 use crate::spec::image_copy::repository_of_copy;
 use crate::spec::json::container_spec;
 use crate::spec::labels::{IMAGE_LABEL, STACK_LABEL};
 use crate::spec::one_off::is_run;
 use crate::spec::pins::is_name;
 use crate::spec::stack::Stack;
-use crate::spec::views::SpecView;
 
 /// Programs of the host, such as SSH and the proxy, listen below this port.
 const FIRST_UNPRIVILEGED_PORT: u16 = 1024;
@@ -58,7 +58,7 @@ impl<'a> Policy<'a> {
             protected: BTreeMap::new(),
         };
         for spec in cluster.services_of(stack) {
-            let name = SpecView(spec).name();
+            let name = spec.name();
             if let Some(why) = policy.reason_to_protect(name, spec) {
                 policy.protected.insert(name, why);
             }
@@ -67,7 +67,7 @@ impl<'a> Policy<'a> {
     }
 
     /// Why only an operator may change a service with this specification.
-    fn reason_to_protect(&self, name: &str, spec: &Value) -> Option<String> {
+    fn reason_to_protect(&self, name: &str, spec: &Spec) -> Option<String> {
         let mut volumes = uses(spec).into_iter().filter(|used| used.0 == Kind::Volume);
         host_access(spec).or_else(|| volumes.find_map(|volume| self.problem(name, &volume)))
     }
@@ -138,7 +138,7 @@ impl<'a> Policy<'a> {
     }
 
     /// The specifications of the stack's services that only an operator may change.
-    pub fn protected_services(&self) -> impl Iterator<Item = &'a Value> {
+    pub fn protected_services(&self) -> impl Iterator<Item = &'a Spec> {
         self.protected.keys().filter_map(|name| self.present(name))
     }
 
@@ -159,7 +159,7 @@ impl<'a> Policy<'a> {
     /// What must be verified before a service may run this image.
     pub fn image_check(&self, service: &str, image: &str) -> Option<ImageCheck> {
         let present = self.present(service);
-        if present.is_some_and(|spec| SpecView(spec).image() == image) {
+        if present.is_some_and(|spec| spec.image() == image) {
             return None;
         }
         if self.is_internal(image) {
@@ -220,9 +220,9 @@ impl<'a> Policy<'a> {
         !is_outside && images::is_internal(image, &cluster.registry_ports)
     }
 
-    pub(crate) fn present(&self, service: &str) -> Option<&'a Value> {
+    pub(crate) fn present(&self, service: &str) -> Option<&'a Spec> {
         let mut all = self.cluster.services_of(self.stack);
-        all.find(|spec| SpecView(spec).name() == service)
+        all.find(|spec| spec.name() == service)
     }
 
     pub(crate) fn refusal_to(&self, action: &str, service: &str) -> Option<String> {
@@ -275,12 +275,12 @@ impl<'a> Policy<'a> {
     }
 
     /// Each problem completes "The service".
-    fn service_problems(&self, name: &str, spec: &Value) -> Vec<String> {
+    fn service_problems(&self, name: &str, spec: &Spec) -> Vec<String> {
         if let Some(why) = host_access(spec) {
             return vec![format!("{why}, {ONLY_OPERATORS}")];
         }
         let mut problems = Vec::from_iter(self.name_problem(name, spec));
-        let image = SpecView(spec).image();
+        let image = spec.image();
         problems.extend(self.image_problem(name, image));
         if self.cluster.unverified_images.contains(image) {
             problems.extend(
@@ -299,8 +299,8 @@ impl<'a> Policy<'a> {
         problems
     }
 
-    fn name_problem(&self, name: &str, spec: &Value) -> Option<String> {
-        if SpecView(spec).name() != name
+    fn name_problem(&self, name: &str, spec: &Spec) -> Option<String> {
+        if spec.name() != name
             || !is_name(name)
             || is_run(name)
             || !specs::is_labelled(spec, self.stack)
@@ -315,7 +315,7 @@ impl<'a> Policy<'a> {
         let resource = Resource::new(Kind::ServiceName, name);
         // Swarm ignores the case of names.
         let mut all = self.cluster.services.iter();
-        if all.any(|other| SpecView(other).name().eq_ignore_ascii_case(name)) {
+        if all.any(|other| other.name().eq_ignore_ascii_case(name)) {
             return Some(format!(
                 "has the name of a service outside stack {}: rename it",
                 self.stack
@@ -442,12 +442,12 @@ impl<'a> Policy<'a> {
 
 /// Gives a protected service the digest that it runs, even if its tag has moved. Returns `false` if `spec` names
 /// another image.
-fn keep_image(spec: &mut Value, present: &Value) -> bool {
+fn keep_image(spec: &mut Spec, present: &Spec) -> bool {
     let wanted = &container_spec(spec)["Image"];
     let running = &container_spec(present)["Image"];
-    let is_same = wanted == running || *wanted == SpecView(present).labels()[IMAGE_LABEL];
+    let is_same = wanted == running || *wanted == present.labels()[IMAGE_LABEL];
     if is_same {
-        SpecView::set_image(spec, running.clone());
+        spec.set_image(running.clone());
     }
     is_same
 }

@@ -3,10 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
 use swarmer_core::state::Record;
 
 use super::resources::{Kind, Resource, claims, driver_volumes, stack_claims, uses};
+use crate::spec::Spec;
 use crate::spec::stack::Stack;
 use crate::stacks::stack_changes::StackProblem;
 
@@ -52,7 +52,7 @@ impl Admission {
 impl Owners {
     /// Records an operator's deploy, which takes its resources from any other stack. `present` has the
     /// specifications of the stack's services in the Swarm.
-    pub fn add_operator_deploy(&mut self, stack: &Stack, present: &BTreeMap<String, Value>) {
+    pub fn add_operator_deploy(&mut self, stack: &Stack, present: &BTreeMap<String, Spec>) {
         let wanted = stack_claims(stack);
         for (_, holdings) in self
             .stacks
@@ -82,7 +82,7 @@ impl Owners {
     pub fn add_deployer_deploy(
         &mut self,
         stack: &Stack,
-        present: &BTreeMap<String, Value>,
+        present: &BTreeMap<String, Spec>,
         admission: &Admission,
     ) -> Result<(), String> {
         let name = &stack.name;
@@ -243,7 +243,7 @@ impl Owners {
 }
 
 /// What a deployer may bring back after it has removed it from this service.
-pub(super) fn lasting_uses(spec: &Value) -> BTreeSet<Resource> {
+pub(super) fn lasting_uses(spec: &Spec) -> BTreeSet<Resource> {
     let mut all = uses(spec);
     all.retain(|resource| resource.0 != Kind::Setting && resource.0 != Kind::ServiceName);
     all
@@ -251,11 +251,7 @@ pub(super) fn lasting_uses(spec: &Value) -> BTreeSet<Resource> {
 
 impl Holdings {
     /// Keeps the volumes, what a deployer has created in Docker, and what the `running` services have.
-    fn replace<'s>(
-        &mut self,
-        wanted: BTreeSet<Resource>,
-        running: impl Iterator<Item = &'s Value>,
-    ) {
+    fn replace<'s>(&mut self, wanted: BTreeSet<Resource>, running: impl Iterator<Item = &'s Spec>) {
         let mut kept = BTreeSet::from_iter(running.flat_map(claims));
         kept.extend(
             self.claimed

@@ -11,6 +11,7 @@ use super::specs::{has_driver_options, is_empty, is_reserved_label};
 use crate::access::containers::is_restriction;
 use crate::proxy::{auth_service_names, misspelled, of_traefik, sites};
 use crate::services::registrator::{claimed_names, given_names, given_routes, metadata_of};
+use crate::spec::Spec;
 use crate::spec::json::{container_spec, entries, items, labels, string};
 use crate::spec::labels::{
     ALLOWED_NAMES, ALLOWED_ROUTES, API_LABEL, CACHE_LABEL, IMAGE_LABEL, REPLICATE_LABEL,
@@ -20,7 +21,7 @@ use crate::spec::pins::pinned_by;
 use crate::spec::stack::Stack;
 use crate::spec::stopped::STOPPED_LABEL;
 use crate::spec::swarm::SwarmService;
-use crate::spec::views::{MountView, SpecView};
+use crate::spec::views::MountView;
 
 /// Separates an alias from its network.
 pub(super) const ON_NETWORK: &str = " on the network ";
@@ -164,8 +165,8 @@ impl fmt::Display for Resource {
 }
 
 /// Everything that a service uses.
-pub(super) fn uses(spec: &Value) -> BTreeSet<Resource> {
-    let view = SpecView(spec);
+pub(super) fn uses(spec: &Spec) -> BTreeSet<Resource> {
+    let view = spec;
     let mut all = claims(spec);
     let mut add = |kind, name: &str| all.extend([Resource::new(kind, name)]);
     for mount in volume_mounts(spec) {
@@ -198,8 +199,8 @@ pub(super) fn uses(spec: &Value) -> BTreeSet<Resource> {
 }
 
 /// The resources that a service's stack owns because of this specification.
-pub(super) fn claims(spec: &Value) -> BTreeSet<Resource> {
-    let mut all = BTreeSet::from([Resource::image(SpecView(spec).image())]);
+pub(super) fn claims(spec: &Spec) -> BTreeSet<Resource> {
+    let mut all = BTreeSet::from([Resource::image(spec.image())]);
     let mut add = |kind, name: &str| all.extend([Resource::new(kind, name)]);
     for name in claimed_names(spec) {
         add(Kind::ServiceName, name);
@@ -208,7 +209,7 @@ pub(super) fn claims(spec: &Value) -> BTreeSet<Resource> {
     for mount in volume_mounts(spec).filter(|mount| mount.has_label(STACK_LABEL)) {
         add(Kind::Volume, mount.source());
     }
-    for port in SpecView(spec).ports() {
+    for port in spec.ports() {
         // A deployer's specification may have a value of any type here.
         let number = &port.0["PublishedPort"];
         if is_empty(number) {
@@ -263,21 +264,21 @@ pub fn files(stack: &Stack) -> impl Iterator<Item = (Resource, &Value)> {
 }
 
 /// The volumes that a service mounts with a driver or driver options.
-pub(super) fn driver_volumes(spec: &Value) -> impl Iterator<Item = Resource> {
+pub(super) fn driver_volumes(spec: &Spec) -> impl Iterator<Item = Resource> {
     let mounts = volume_mounts(spec).filter(|mount| has_driver_options(*mount));
     mounts.map(|mount| Resource::new(Kind::Volume, mount.source()))
 }
 
-fn volume_mounts(spec: &Value) -> impl Iterator<Item = MountView<'_>> {
-    let mounts = SpecView(spec).mounts();
+fn volume_mounts(spec: &Spec) -> impl Iterator<Item = MountView<'_>> {
+    let mounts = spec.mounts();
     mounts.filter(|mount| mount.is_volume() && !mount.source().is_empty())
 }
 
-fn settings(spec: &Value) -> Vec<String> {
-    let task = SpecView(spec).template();
+fn settings(spec: &Spec) -> Vec<String> {
+    let task = spec.template();
     let container = container_spec(spec);
     let mut found = Vec::new();
-    let volumes = SpecView(spec).mounts().map(MountView::volume_options);
+    let volumes = spec.mounts().map(MountView::volume_options);
     for (key, value) in volumes.chain([spec, container]).flat_map(labels) {
         let is_below = |own: &&str| {
             key.strip_prefix(*own)
@@ -326,7 +327,7 @@ fn settings(spec: &Value) -> Vec<String> {
     found
 }
 
-fn as_service(spec: &Value) -> SwarmService {
+fn as_service(spec: &Spec) -> SwarmService {
     let labels = labels(spec).map(|(key, value)| (key.to_owned(), value.to_owned()));
     SwarmService {
         labels: labels.collect(),

@@ -7,7 +7,8 @@ use serde_json::{Value, json};
 use crate::services::registrator::{container_metadata, given_names, given_routes, is_route_tag};
 use crate::spec::labels::{ALLOWED_NAMES, ALLOWED_ROUTES};
 use crate::spec::stack::Stack;
-use crate::spec::views::{ServiceView, SpecView, find_service};
+use crate::spec::views::find_service;
+use crate::spec::{Service, Spec};
 use crate::stacks::stack_changes::{StackPlan, StackProblem};
 
 /// An image can set `SERVICE_NAME` too, which the policy does not see. The containers that a deployer starts
@@ -17,7 +18,7 @@ use crate::stacks::stack_changes::{StackPlan, StackProblem};
 pub fn limit_service_names(
     stack: &mut Stack,
     plan: &StackPlan,
-    present: &[Value],
+    present: &[Service],
     is_deployer: bool,
 ) {
     for planned in &plan.services {
@@ -27,9 +28,7 @@ pub fn limit_service_names(
         let present = find_service(present, &planned.name);
         let kept = present.filter(|_| !planned.replaces_tasks());
         let names = match kept {
-            Some(service) => {
-                ServiceView(service).spec().container().labels()[ALLOWED_NAMES].clone()
-            }
+            Some(service) => service.spec().container().labels()[ALLOWED_NAMES].clone(),
             None if is_deployer => {
                 let names = given_names(container_metadata(spec)).map(|(_, name)| name);
                 // The parts of a name with a comma have not been checked.
@@ -46,7 +45,7 @@ pub fn limit_service_names(
 pub fn limit_route_tags(
     stack: &mut Stack,
     plan: &mut StackPlan,
-    present: &[Value],
+    present: &[Service],
     catalog: &[(&str, &[String])],
     is_deployer: bool,
 ) {
@@ -56,16 +55,14 @@ pub fn limit_route_tags(
             continue;
         };
         let present = find_service(present, name);
-        let labels = present.map_or(&Value::Null, |service| {
-            ServiceView(service).spec().container().labels()
-        });
+        let labels = present.map_or(&Value::Null, |service| service.spec().container().labels());
         if present.is_some() && !planned.replaces_tasks() {
             set_label(spec, ALLOWED_ROUTES, labels[ALLOWED_ROUTES].clone());
             continue;
         }
         if !is_deployer {
             // An operator's rollback or change of variables repeats a deployer's image, which stays limited.
-            let stored = SpecView(spec).container().find_label(ALLOWED_ROUTES);
+            let stored = spec.container().find_label(ALLOWED_ROUTES);
             if let Some(stored) = stored {
                 allow_routes(spec, serde_json::from_str(stored).unwrap_or_default());
             }
@@ -89,7 +86,7 @@ pub fn limit_route_tags(
 }
 
 /// Allows these tags, and those in the specification.
-fn allow_routes(spec: &mut Value, mut tags: BTreeSet<String>) {
+fn allow_routes(spec: &mut Spec, mut tags: BTreeSet<String>) {
     tags.extend(given_routes(container_metadata(spec)));
     set_label(spec, ALLOWED_ROUTES, json!(json!(tags).to_string()));
 }
@@ -105,7 +102,7 @@ fn registered_routes(catalog: &[(&str, &[String])], service: &str) -> BTreeSet<S
 }
 
 /// Sets a label of the service's containers. `null` removes it.
-fn set_label(spec: &mut Value, key: &str, value: Value) {
+fn set_label(spec: &mut Spec, key: &str, value: Value) {
     let container = &mut spec["TaskTemplate"]["ContainerSpec"];
     if value.is_null() {
         if let Some(Value::Object(labels)) = container.get_mut("Labels") {

@@ -1,14 +1,12 @@
 //! The rules for what a deployer's services share with services that the deployer may not change.
 
-use serde_json::Value;
-
 use super::cluster::Owner;
 use super::resources::{FILE_REFERENCES, Kind, ON_NETWORK, Resource, files, uses};
 use super::specs::host_access;
 use super::{ONLY_OPERATORS, Policy};
+use crate::spec::Spec;
 use crate::spec::json::{container_spec, items, items_mut, string};
 use crate::spec::stack::Stack;
-use crate::spec::views::SpecView;
 use crate::stacks::stack_changes::StackPlan;
 
 impl Policy<'_> {
@@ -21,7 +19,7 @@ impl Policy<'_> {
             return Some(format!("has {alias}, {ONLY_OPERATORS}"));
         }
         let mut all = self.cluster.services.iter();
-        all.any(|spec| SpecView(spec).stack() != Some(self.stack) && self.has(spec, &network))
+        all.any(|spec| spec.stack() != Some(self.stack) && self.has(spec, &network))
             .then(|| format!(
                 "has {alias}, and a service outside stack {} uses that network: an operator must deploy that name once",
                 self.stack
@@ -39,13 +37,12 @@ impl Policy<'_> {
         let is_ordinary = |name: &str| !self.protected.contains_key(name);
         let mut present = cluster.services_of(self.stack);
         let mut given = cluster.owners.given(self.stack);
-        let is_shared = present
-            .any(|spec| is_ordinary(SpecView(spec).name()) && self.has(spec, resource))
+        let is_shared = present.any(|spec| is_ordinary(spec.name()) && self.has(spec, resource))
             || given
                 .any(|(name, given)| is_ordinary(name) && cluster.is_same_object(given, resource));
         (!is_shared).then(|| format!(
             "shares {resource} with {}, which has access to its host: an operator must deploy that once",
-            SpecView(user).name()
+            user.name()
         ))
     }
 
@@ -57,14 +54,14 @@ impl Policy<'_> {
             let user = self
                 .protected_services()
                 .find(|spec| self.has(spec, &file))?;
-            self.refusal_to(&format!("change {file}"), SpecView(user).name())
+            self.refusal_to(&format!("change {file}"), user.name())
         });
         refusals.collect()
     }
 
     /// The present specification of a protected service, with the names that `wanted` has for the same configs
     /// and secrets. A stored deploy that named their present versions would restore those in a rollback.
-    pub(super) fn with_declared_names(&self, present: &Value, wanted: &Value) -> Value {
+    pub(super) fn with_declared_names(&self, present: &Spec, wanted: &Spec) -> Spec {
         let mut spec = present.clone();
         for (kind, list, name, id) in FILE_REFERENCES {
             let references = spec.pointer_mut(&format!("/TaskTemplate/ContainerSpec/{list}"));
@@ -84,7 +81,7 @@ impl Policy<'_> {
     }
 
     /// Whether the service uses the resource, in any version.
-    fn has(&self, spec: &Value, resource: &Resource) -> bool {
+    fn has(&self, spec: &Spec, resource: &Resource) -> bool {
         let used = uses(spec);
         used.iter()
             .any(|used| self.cluster.is_same_object(used, resource))

@@ -2,30 +2,28 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use serde_json::Value;
-
 use super::resources::{Kind, claims};
 use crate::risks::{HOST_DROPPED, NAME_AMBIGUOUS};
 use crate::spec::labels::STACK_LABEL;
 use crate::spec::stack::Stack;
-use crate::spec::views::{SpecView, spec_of};
+use crate::spec::{Service, Spec};
 use crate::stacks::stack_changes::StackProblem;
 
 /// `services` are those of the Swarm, with the names of their networks.
-pub fn side_effects(stack: &Stack, services: &[Value]) -> Vec<StackProblem> {
-    let before: Vec<&Value> = services
+pub fn side_effects(stack: &Stack, services: &[Service]) -> Vec<StackProblem> {
+    let before: Vec<&Spec> = services
         .iter()
-        .map(spec_of)
-        .filter(|spec| SpecView(spec).has_label(STACK_LABEL))
+        .map(Service::spec)
+        .filter(|spec| spec.has_label(STACK_LABEL))
         .collect();
-    let (replaced, mut after): (Vec<&Value>, Vec<&Value>) = before
+    let (replaced, mut after): (Vec<&Spec>, Vec<&Spec>) = before
         .iter()
-        .partition(|spec| stack.services.contains_key(SpecView(spec).name()));
+        .partition(|spec| stack.services.contains_key(spec.name()));
     after.extend(stack.services.values());
     let served = BTreeSet::from_iter(stack.services.values().flat_map(hosts));
     let mut problems = Vec::new();
     for spec in replaced {
-        let name = SpecView(spec).name();
+        let name = spec.name();
         problems.extend(hosts(spec).difference(&served).map(|host| StackProblem {
             service: Some(name.to_owned()),
             ..StackProblem::warning(HOST_DROPPED, format!("{name} stops serving {host}. To add a host name, list the old one too. For a separate stack, add --name"))
@@ -47,7 +45,7 @@ pub fn side_effects(stack: &Stack, services: &[Value]) -> Vec<StackProblem> {
     problems
 }
 
-fn hosts(spec: &Value) -> BTreeSet<String> {
+fn hosts(spec: &Spec) -> BTreeSet<String> {
     let routes = claims(spec)
         .into_iter()
         .filter(|claim| claim.0 == Kind::Host);
@@ -57,13 +55,13 @@ fn hosts(spec: &Value) -> BTreeSet<String> {
 }
 
 /// The names that some service resolves to this stack and to another one, each with that other stack.
-fn ambiguous<'s>(stack: &str, specs: &[&'s Value]) -> BTreeSet<(&'s str, &'s str)> {
+fn ambiguous<'s>(stack: &str, specs: &[&'s Spec]) -> BTreeSet<(&'s str, &'s str)> {
     let mut by_network = BTreeMap::<&str, Vec<(&str, &str)>>::new();
     let mut views = BTreeSet::new();
     for spec in specs {
-        let networks = || SpecView(spec).networks();
+        let networks = || spec.networks();
         for network in networks() {
-            let stack = SpecView(spec).label(STACK_LABEL);
+            let stack = spec.label(STACK_LABEL);
             let names = network.aliases().map(|alias| (alias, stack));
             by_network
                 .entry(network.target())
@@ -96,27 +94,29 @@ mod tests {
 
     use super::*;
 
-    fn spec(name: &str, networks: &[&str], host: &str) -> Value {
+    fn spec(name: &str, networks: &[&str], host: &str) -> Spec {
         let (stack, alias) = name.split_once('_').unwrap();
         let networks = Vec::from_iter(
             networks
                 .iter()
                 .map(|network| json!({ "Target": network, "Aliases": [alias] })),
         );
-        json!({ "Name": name, "Labels": { STACK_LABEL: stack, "swarmer.host": host, "swarmer.port": "80" }, "TaskTemplate": { "Networks": networks } })
+        Spec(
+            json!({ "Name": name, "Labels": { STACK_LABEL: stack, "swarmer.host": host, "swarmer.port": "80" }, "TaskTemplate": { "Networks": networks } }),
+        )
     }
 
-    fn codes(present: &[Value], wanted: &[Value]) -> Vec<String> {
+    fn codes(present: &[Spec], wanted: &[Spec]) -> Vec<String> {
         let services = wanted
             .iter()
-            .map(|spec| (SpecView(spec).name().to_owned(), spec.clone()))
+            .map(|spec| (spec.name().to_owned(), spec.clone()))
             .collect();
         let stack = Stack {
             name: "b".to_owned(),
             services,
             ..Stack::default()
         };
-        let present = Vec::from_iter(present.iter().map(|spec| json!({ "Spec": spec })));
+        let present = Vec::from_iter(present.iter().map(|spec| Service(json!({ "Spec": spec }))));
         side_effects(&stack, &present)
             .into_iter()
             .map(|problem| problem.code)

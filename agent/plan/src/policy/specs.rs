@@ -4,8 +4,8 @@ use serde_json::Value;
 
 use crate::spec::json::{container_spec, entries, items, string};
 use crate::spec::labels::STACK_LABEL;
-use crate::spec::site_ca;
-use crate::spec::views::{AttachmentView, MountView, SpecView};
+use crate::spec::views::{AttachmentView, MountView};
+use crate::spec::{Spec, site_ca};
 
 /// The keys of each object in a service's specification, by the object's path. Lists do not count in a path. The
 /// objects below that are not named here, such as `Resources`, have nothing that reaches the host.
@@ -51,8 +51,8 @@ const PUBLIC_PATHS: [&str; 3] = ["/etc/localtime", "/etc/timezone", site_ca::HOS
 const NODE_NETWORKS: [&str; 2] = ["host", "bridge"];
 
 /// How a service has access to its host. The answer completes "The service". Networks must have their names.
-pub fn host_access(spec: &Value) -> Option<String> {
-    let task = SpecView(spec).template();
+pub fn host_access(spec: &Spec) -> Option<String> {
+    let task = spec.template();
     let container = container_spec(spec);
     if let Some(why) = task.container().mounts().find_map(mount_problem) {
         return Some(why);
@@ -117,7 +117,7 @@ pub(super) fn network_problem(spec: &Value, stack: &str) -> Option<String> {
 
 /// Why a deployer may not create this config or secret. The answer completes "The secret".
 pub(super) fn file_problem(name: &str, spec: &Value, stack: &str) -> Option<String> {
-    if SpecView(spec).name() != name {
+    if string(&spec["Name"]) != name {
         return Some(format!(
             "has the name {} in its specification",
             spec["Name"]
@@ -127,17 +127,16 @@ pub(super) fn file_problem(name: &str, spec: &Value, stack: &str) -> Option<Stri
 }
 
 fn label_problem(spec: &Value, stack: &str) -> Option<String> {
-    if SpecView(spec).stack() != Some(stack) {
+    if spec["Labels"][STACK_LABEL] != stack {
         return Some(format!("lacks the label {STACK_LABEL}={stack}"));
     }
-    let mut keys = entries(SpecView(spec).labels()).map(|(key, _)| key);
+    let mut keys = entries(&spec["Labels"]).map(|(key, _)| key);
     let key = keys.find(|key| *key != STACK_LABEL && is_reserved_label(key))?;
     Some(format!("has the label {key}"))
 }
 
 /// Whether the service has the stack's label, and neither its containers nor its volumes have another stack's.
-pub(super) fn is_labelled(spec: &Value, stack: &str) -> bool {
-    let spec = SpecView(spec);
+pub(super) fn is_labelled(spec: &Spec, stack: &str) -> bool {
     let volumes = spec.mounts().map(MountView::labels);
     let parts = volumes.chain([spec.container().labels()]);
     let mut labels = parts.map(|labels| &labels[STACK_LABEL]);

@@ -2,10 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use serde_json::Value;
-
 use super::Policy;
 use super::resources::uses;
+use crate::spec::Spec;
 use crate::spec::environment::TemplateAuthor;
 use crate::spec::stack::Stack;
 
@@ -48,7 +47,7 @@ impl Policy<'_> {
     /// `SERVICE_NAME`. An operator's deploy would grant it.
     pub fn check_rendered(
         &self,
-        before: &BTreeMap<String, Value>,
+        before: &BTreeMap<String, Spec>,
         stack: &Stack,
     ) -> Result<(), String> {
         if stack.template_author == TemplateAuthor::Operator {

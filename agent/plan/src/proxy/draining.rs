@@ -7,11 +7,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
 use swarmer_core::state::Record;
 
+use crate::spec::Task;
 use crate::spec::json::items;
-use crate::spec::task::{TaskState, TaskView};
+use crate::spec::task::TaskState;
 
 pub const DRAINING: Record<Draining> = Record::new("entry/draining");
 /// A container has received its stop signal long before its entry expires. In milliseconds.
@@ -43,8 +43,8 @@ impl Draining {
 
 /// The containers to drain, with the IDs of their nodes. `tasks` is in Docker's JSON, and `now` is in Unix
 /// milliseconds.
-pub fn stopping_containers(tasks: &[Value], now: u64) -> BTreeMap<String, String> {
-    let has_grace = |task: &TaskView| {
+pub fn stopping_containers(tasks: &[Task], now: u64) -> BTreeMap<String, String> {
+    let has_grace = |task: &&Task| {
         let age = now.checked_sub(task.updated());
         has_overlay(*task)
             && age.is_some_and(|age| age < LAST_TASK_GRACE)
@@ -57,13 +57,13 @@ pub fn stopping_containers(tasks: &[Value], now: u64) -> BTreeMap<String, String
     stopping.collect()
 }
 
-fn has_overlay(task: TaskView) -> bool {
-    let mut networks = items(&task.json["NetworksAttachments"]);
+fn has_overlay(task: &Task) -> bool {
+    let mut networks = items(&task["NetworksAttachments"]);
     networks.any(|network| network["Network"]["Spec"]["Name"] != "bridge")
 }
 
 /// The time until the tasks of an update are listed again. `unchanged`: for how long the list has been the same.
-pub fn drain_poll_interval(tasks: &[Value], unchanged: Duration) -> Duration {
+pub fn drain_poll_interval(tasks: &[Task], unchanged: Duration) -> Duration {
     if unchanged >= STUCK_AFTER || running(tasks).all(has_overlay) {
         POLL_WITH_OVERLAY
     } else {
@@ -71,8 +71,8 @@ pub fn drain_poll_interval(tasks: &[Value], unchanged: Duration) -> Duration {
     }
 }
 
-fn running(tasks: &[Value]) -> impl Iterator<Item = TaskView<'_>> {
-    let all = tasks.iter().map(TaskView::of);
+fn running(tasks: &[Task]) -> impl Iterator<Item = &Task> {
+    let all = tasks.iter();
     all.filter(|task| task.state() == TaskState::Running)
 }
 
@@ -82,14 +82,14 @@ mod tests {
 
     use super::*;
 
-    fn task(state: &str, desired: &str, network: Option<&str>) -> Value {
-        json!({
+    fn task(state: &str, desired: &str, network: Option<&str>) -> Task {
+        Task(json!({
             "NodeID": "n1",
             "UpdatedAt": "1970-01-01T00:00:10Z",
             "DesiredState": desired,
             "Status": { "State": state, "ContainerStatus": { "ContainerID": "c1" } },
             "NetworksAttachments": network.map(|name| json!([{ "Network": { "Spec": { "Name": name } } }])),
-        })
+        }))
     }
 
     #[test]

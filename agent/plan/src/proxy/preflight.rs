@@ -7,12 +7,12 @@ use super::setting::Setting;
 use super::sites::{auth_service_names, sites};
 use crate::access::containers::parse_access;
 use crate::risks;
+use crate::spec::Spec;
 use crate::spec::json::{container_spec, labels};
 use crate::spec::labels::API_LABEL;
 use crate::spec::swarm::SwarmService;
-use crate::spec::views::{PortView, SpecView};
+use crate::spec::views::PortView;
 use crate::stacks::stack_changes::StackProblem;
-use serde_json::Value;
 use swarmer_core::proxy::names::Zones;
 use swarmer_core::proxy::site::Site;
 
@@ -39,7 +39,7 @@ impl Preflight {
     /// `wanted`: the specifications of the stack's services, by name.
     pub fn of(
         present: &[SwarmService],
-        wanted: &BTreeMap<String, Value>,
+        wanted: &BTreeMap<String, Spec>,
         setting: Option<&Setting>,
         zones: Option<&Zones>,
     ) -> Self {
@@ -75,7 +75,7 @@ impl Preflight {
         let is_traefik = setting.is_some_and(|setting| setting.certificates_only);
         for (name, spec) in wanted {
             preflight.check_ignored_labels(name, spec, is_traefik);
-            let access = SpecView(spec).find_label(API_LABEL);
+            let access = spec.find_label(API_LABEL);
             if let Some(value) = access.filter(|value| parse_access(value).is_none()) {
                 let what = format!(
                     "{name}: {API_LABEL}: expected full, read, catalog or off, found {value:?}"
@@ -110,8 +110,8 @@ impl Preflight {
     }
 
     /// Reports labels that look like the proxy's, but have no effect.
-    fn check_ignored_labels(&mut self, name: &str, spec: &Value, is_traefik: bool) {
-        let is_public = SpecView(spec).has_label(HOST);
+    fn check_ignored_labels(&mut self, name: &str, spec: &Spec, is_traefik: bool) {
+        let is_public = spec.has_label(HOST);
         let mut report = |known: &str, what: String| {
             let would_be_open = is_public && !is_traefik && ACCESS_LABELS.contains(&known);
             let problem = stack_problem(
@@ -123,9 +123,7 @@ impl Preflight {
             self.problems.push(problem);
         };
         for (key, _) in labels(container_spec(spec)) {
-            if let Some(known) =
-                misspelled(key).filter(|known| SpecView(spec).labels()[*known].is_null())
-            {
+            if let Some(known) = misspelled(key).filter(|known| spec.labels()[*known].is_null()) {
                 let what = format!(
                     "the label {key} has no effect on containers: put {known} below deploy.labels"
                 );
@@ -163,11 +161,9 @@ impl Preflight {
     }
 
     /// Docker sends all traffic for a published port to the service, so the proxy would silently get none.
-    fn check_ports(&mut self, present: &[SwarmService], wanted: &BTreeMap<String, Value>) {
+    fn check_ports(&mut self, present: &[SwarmService], wanted: &BTreeMap<String, Spec>) {
         for (name, spec) in wanted {
-            let tcp = SpecView(spec)
-                .ports()
-                .filter(|port| port.protocol_or_tcp() == "tcp");
+            let tcp = spec.ports().filter(|port| port.protocol_or_tcp() == "tcp");
             let taken = tcp.filter_map(PortView::published);
             for port in taken.filter(|port| PORTS.contains(port)) {
                 let mut had = present.iter().filter(|service| service.name == *name);
@@ -197,7 +193,7 @@ fn stack_problem(code: &str, service: &str, what: String, fails: bool) -> StackP
 }
 
 /// The service as the Swarm will report it after the deploy.
-fn service(name: &str, spec: &Value, present: &[SwarmService]) -> SwarmService {
+fn service(name: &str, spec: &Spec, present: &[SwarmService]) -> SwarmService {
     let labels = labels(spec).map(|(key, value)| (key.to_owned(), value.to_owned()));
     let mut labels: BTreeMap<String, String> = labels.collect();
     let known = present.iter().find(|service| service.name == name);
@@ -222,10 +218,10 @@ mod tests {
     use crate::spec::container::Port;
     use crate::spec::swarm::SwarmPort;
 
-    fn wanted(host: &str, port: u64) -> BTreeMap<String, Value> {
+    fn wanted(host: &str, port: u64) -> BTreeMap<String, Spec> {
         let ports = json!([{ "PublishedPort": port, "TargetPort": 80 }]);
         let spec =
-            json!({ "Labels": { "swarmer.host": host }, "EndpointSpec": { "Ports": ports } });
+            Spec(json!({ "Labels": { "swarmer.host": host }, "EndpointSpec": { "Ports": ports } }));
         [("shop_web".to_owned(), spec)].into()
     }
 
@@ -278,7 +274,7 @@ mod tests {
         assert!(wrong.problems[0].fails && !preflight.problems[0].fails);
     }
 
-    fn labelled(key: &str, value: &str) -> BTreeMap<String, Value> {
+    fn labelled(key: &str, value: &str) -> BTreeMap<String, Spec> {
         let mut stack = wanted("a.example.com", 8080);
         stack.get_mut("shop_web").unwrap()["Labels"][key] = json!(value);
         stack
@@ -294,7 +290,11 @@ mod tests {
     #[test]
     fn removing_another_stack_s_authentication_service_is_reported() {
         let stack = labelled("swarmer.forward-auth", "sso_auth/check");
-        let others = [service("shop_web", &stack["shop_web"], &[])];
+        let others = [service(
+            "shop_web",
+            Spec::from_json(&stack["shop_web"]),
+            &[],
+        )];
         for (removed, warnings) in [("sso_auth", 1), ("sso_db", 0)] {
             let mut preflight = Preflight::default();
             preflight.check_removed(&[removed], &others);
@@ -314,7 +314,7 @@ mod tests {
         let mistyped = labelled("swamer.allow", "10.0.0.1");
         let unrelated = [(
             "db".to_owned(),
-            json!({ "Labels": { "swarmer.team": "a" } }),
+            Spec(json!({ "Labels": { "swarmer.team": "a" } })),
         )]
         .into();
         let protected = labelled("swarmer.forward-auth", "shop_web/auth");

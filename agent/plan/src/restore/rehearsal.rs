@@ -3,7 +3,6 @@
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 
-use serde_json::Value;
 use swarmer_core::model::Op;
 use swarmer_core::state::{RecordError, State};
 
@@ -14,10 +13,8 @@ use crate::offsite::OFFSITE;
 use crate::operations::change_check::unstoppable;
 use crate::operations::start_check::start_command;
 use crate::proxy::zone::ZONE;
-use crate::spec::job_labels::is_template;
+use crate::spec::Spec;
 use crate::spec::replicas::Replicas;
-use crate::spec::stopped;
-use crate::spec::views::SpecView;
 
 pub const READ_ONLY: &str =
     "this cluster is the rehearsal of a restore, so it writes to no repository outside itself";
@@ -55,20 +52,20 @@ pub(super) fn changes(state: &State) -> Result<Vec<Op>, RecordError> {
 }
 
 /// Stops a service that a restore would start, or pauses its schedule.
-pub fn stop_service(spec: &mut Value) -> Option<StoppedService> {
-    let name = SpecView(spec).name().to_owned();
+pub fn stop_service(spec: &mut Spec) -> Option<StoppedService> {
+    let name = spec.name().to_owned();
     let replicas = Replicas::of_spec(spec).map_or(1, |count| count.asked);
     if crate::jobs::job_of(spec).is_some()
-        || stopped::is_stopped(spec)
-        || crate::spec::job_runs::retirement(spec).is_some()
-        || replicas == 0 && !is_template(spec)
+        || spec.is_stopped()
+        || spec.retirement().is_some()
+        || replicas == 0 && !spec.is_job_template()
     {
         return None;
     }
     if unstoppable(spec).is_some() {
         stop_by_constraint(spec);
     } else {
-        stopped::stop(spec, replicas);
+        spec.stop(replicas);
     }
     let start = start_command(spec);
     let reasons = vec!["this is a rehearsal".to_owned()];

@@ -3,20 +3,17 @@
 use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
-use serde_json::{Value, json};
+use serde_json::json;
 
 use crate::deploys::finished::is_finished;
 use crate::operations::start_check::start_command;
 use crate::spec::host_data::bound_path;
-use crate::spec::job_labels::is_template;
-use crate::spec::job_runs::retirement;
 use crate::spec::json::{items, string};
 use crate::spec::one_off::is_run;
 use crate::spec::pins::ServiceVolumes;
-use crate::spec::slow_stop;
 use crate::spec::stopped::{self, MISSING_DATA_LABEL, NOT_RESTORED};
-use crate::spec::task::{TaskState, TaskView};
-use crate::spec::views::SpecView;
+use crate::spec::task::TaskState;
+use crate::spec::{Spec, Task, slow_stop};
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StoppedService {
@@ -28,8 +25,8 @@ pub struct StoppedService {
 
 /// Changes a service's specification for the restored Swarm, and returns why the service stays stopped, if it does.
 /// `restored` has the pinned volumes that have a backup. Their constraints keep a service waiting for them.
-pub fn prepare_service(spec: &mut Value, restored: &BTreeSet<String>) -> Option<StoppedService> {
-    let service = ServiceVolumes::of(SpecView(spec).name(), spec);
+pub fn prepare_service(spec: &mut Spec, restored: &BTreeSet<String>) -> Option<StoppedService> {
+    let service = ServiceVolumes::of(spec.name(), spec);
     // The restored Swarm would start an interrupted run of a scheduled job again.
     if crate::jobs::job_of(spec).is_some() {
         crate::jobs::disable(spec);
@@ -37,28 +34,28 @@ pub fn prepare_service(spec: &mut Value, restored: &BTreeSet<String>) -> Option<
     }
     // A one-off command must not run a second time.
     if is_run(&service.name) && service.replicas.is_some() {
-        SpecView::set_replicas(spec, 0);
+        spec.set_replicas(0);
         return None;
     }
     // A command that has ended does not run again by itself.
-    if is_finished(spec) || retirement(spec).is_some() {
+    if is_finished(spec) || spec.retirement().is_some() {
         return None;
     }
     let reasons = missing_data(&service, spec, restored);
     if reasons.is_empty() {
-        if service.replicas == Some(0) || stopped::is_stopped(spec) {
+        if service.replicas == Some(0) || spec.is_stopped() {
             return None;
         }
         // The tasks on the lost machines count as failed attempts.
-        let task = SpecView(spec).template();
+        let task = spec.template();
         let is_limited = task.restart_condition() == "none" || task.max_attempts() > 0;
         if is_limited && !service.is_job {
-            SpecView::set_force_update(spec, task.force_update() + 1);
+            spec.set_force_update(task.force_update() + 1);
         }
         return None;
     }
     let start = keep_stopped(spec, &service);
-    SpecView::set_label(spec, MISSING_DATA_LABEL, reasons.join(", and "));
+    spec.set_label(MISSING_DATA_LABEL, reasons.join(", and "));
     Some(StoppedService {
         name: service.name,
         reasons,
@@ -67,25 +64,25 @@ pub fn prepare_service(spec: &mut Value, restored: &BTreeSet<String>) -> Option<
 }
 
 /// Stops a service unless it has no tasks, or pauses its schedule. Returns the command that starts it.
-fn keep_stopped(spec: &mut Value, service: &ServiceVolumes) -> String {
+fn keep_stopped(spec: &mut Spec, service: &ServiceVolumes) -> String {
     match service.replicas {
-        Some(0) if is_template(spec) => stopped::stop(spec, 0),
+        Some(0) if spec.is_job_template() => spec.stop(0),
         Some(0) => {}
-        _ if stopped::is_stopped(spec) => {}
+        _ if spec.is_stopped() => {}
         // A constraint would not stop a replicated service: its update waits for the first new task, and the other
         // replicas keep the previous specification.
         Some(replicas) => {
-            SpecView::set_replicas(spec, 0);
+            spec.set_replicas(0);
             return format!("docker service scale {}={replicas}", service.name);
         }
         None if service.is_job => stop_by_constraint(spec),
-        None => stopped::stop(spec, 1),
+        None => spec.stop(1),
     }
     start_command(spec)
 }
 
 /// The sentence for `swarmer backup now` about a service that a restore would not start.
-pub fn restore_warning(spec: &Value, restored: &BTreeSet<String>) -> Option<String> {
+pub fn restore_warning(spec: &Spec, restored: &BTreeSet<String>) -> Option<String> {
     let StoppedService { name, reasons, .. } = prepare_service(&mut spec.clone(), restored)?;
     Some(format!(
         "A restore would leave {name} stopped, because {}.",
@@ -93,7 +90,7 @@ pub fn restore_warning(spec: &Value, restored: &BTreeSet<String>) -> Option<Stri
     ))
 }
 
-pub(super) fn stop_by_constraint(spec: &mut Value) {
+pub(super) fn stop_by_constraint(spec: &mut Spec) {
     let constraints = &mut spec["TaskTemplate"]["Placement"]["Constraints"];
     let others = items(constraints)
         .map(string)
@@ -101,11 +98,7 @@ pub(super) fn stop_by_constraint(spec: &mut Value) {
     *constraints = json!(others.chain([NOT_RESTORED]).collect::<Vec<_>>());
 }
 
-fn missing_data(
-    service: &ServiceVolumes,
-    spec: &Value,
-    restored: &BTreeSet<String>,
-) -> Vec<String> {
+fn missing_data(service: &ServiceVolumes, spec: &Spec, restored: &BTreeSet<String>) -> Vec<String> {
     let volumes = service.mounts.iter().filter_map(|volume| {
         match (service.pins.contains(volume), restored.contains(volume)) {
             (true, true) => None,
@@ -118,7 +111,7 @@ fn missing_data(
             )),
         }
     });
-    let bound = SpecView(spec).mounts().filter_map(bound_path);
+    let bound = spec.mounts().filter_map(bound_path);
     let paths = service.binds.iter().map(String::as_str).chain(bound);
     let paths = paths.map(|path| format!("it writes to the host path {path}"));
     let is_own =
@@ -142,14 +135,14 @@ fn names_nodes(constraint: &str) -> bool {
 
 /// Whether the drained node `own` has ended all its tasks, and no task is left from before the services with the IDs
 /// `stopped` were stopped. `tasks` is as Docker lists them.
-pub fn is_at_rest(tasks: &[Value], own: &str, stopped: &BTreeSet<String>) -> bool {
-    let is_here = |task: TaskView| task.node_id() == own && task.state().occupies_node();
-    !tasks.iter().map(TaskView::of).any(is_here) && could_start(tasks, stopped).is_empty()
+pub fn is_at_rest(tasks: &[Task], own: &str, stopped: &BTreeSet<String>) -> bool {
+    let is_here = |task: &Task| task.node_id() == own && task.state().occupies_node();
+    !tasks.iter().any(is_here) && could_start(tasks, stopped).is_empty()
 }
 
 /// The IDs of the `stopped` services that have a task which waits for a node, or which Swarm will replace.
-pub fn could_start<'t>(tasks: &'t [Value], stopped: &BTreeSet<String>) -> BTreeSet<&'t str> {
-    let is_left = |task: &TaskView| {
+pub fn could_start<'t>(tasks: &'t [Task], stopped: &BTreeSet<String>) -> BTreeSet<&'t str> {
+    let is_left = |task: &&Task| {
         let is_waiting = [TaskState::New, TaskState::Pending].contains(&task.state());
         // Swarm still wants the tasks of a job after they have ended.
         let will_run = task.is_wanted() && (is_waiting || !task.is_job());
@@ -158,7 +151,7 @@ pub fn could_start<'t>(tasks: &'t [Value], stopped: &BTreeSet<String>) -> BTreeS
             && !constraints
                 .any(|constraint| constraint == NOT_RESTORED || constraint == stopped::NO_NODE)
     };
-    let left = tasks.iter().map(TaskView::of).filter(is_left);
-    let services = left.map(TaskView::service_id);
+    let left = tasks.iter().filter(is_left);
+    let services = left.map(Task::service_id);
     services.filter(|id| stopped.contains(*id)).collect()
 }

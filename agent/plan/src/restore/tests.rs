@@ -13,16 +13,17 @@ use super::*;
 use crate::deploys::verdict::{VERDICTS, Verdict};
 use crate::deploys::{DEPLOYS, Deploy, History, Progress};
 use crate::offsite::OffsiteBackup;
+use crate::spec::{Service, Spec, Task};
 use crate::volumes::{Backup, VOLUMES, Volume, VolumeJobKind, VolumeRequest, Volumes};
 
 const PIN: &str = "node.labels.volume.db == here";
 
-fn service(mounts: &Value, constraints: &[&str]) -> Value {
-    json!({
+fn service(mounts: &Value, constraints: &[&str]) -> Spec {
+    Spec(json!({
         "Name": "app",
         "Mode": { "Replicated": { "Replicas": 2 } },
         "TaskTemplate": { "ContainerSpec": { "Mounts": mounts }, "Placement": { "Constraints": constraints } },
-    })
+    }))
 }
 
 #[test]
@@ -67,11 +68,11 @@ fn a_service_stays_stopped_unless_the_backup_has_all_its_data() {
                 assert_eq!(spec["Mode"]["Replicated"]["Replicas"], 0);
                 assert_eq!(stopped.start, "docker service scale app=2");
                 let risks =
-                    |spec: &Value| crate::operations::start_check::risks(spec, &before, &[]).len();
+                    |spec: &Spec| crate::operations::start_check::risks(spec, &before, &[]).len();
                 assert_eq!(risks(&spec), 1);
                 // The advised command leaves the label, which must not cause a question after a later stop.
                 spec["Mode"] = before["Mode"].clone();
-                crate::spec::stopped::stop(&mut spec, 2);
+                spec.stop(2);
                 assert_eq!(risks(&spec), 0);
             }
         }
@@ -115,7 +116,6 @@ fn a_backup_names_the_service_that_a_restore_would_leave_stopped() {
 #[test]
 fn a_stopped_service_gets_the_checks_of_a_running_one_and_its_start_asks() {
     use crate::operations::change_check::{ServiceChange, ServiceState};
-    use crate::spec::stopped;
 
     let unpinned = json!([{ "Type": "volume", "Source": "pages" }]);
     for mode in [
@@ -127,7 +127,7 @@ fn a_stopped_service_gets_the_checks_of_a_running_one_and_its_start_asks() {
             running["Mode"] = mode.clone();
             running["Labels"] = json!({});
             let mut spec = running.clone();
-            stopped::stop(&mut spec, 2);
+            spec.stop(2);
             let listed = prepare_service(&mut spec, &BTreeSet::new());
             assert_eq!(
                 listed.map(|listed| listed.start),
@@ -145,7 +145,7 @@ fn a_stopped_service_gets_the_checks_of_a_running_one_and_its_start_asks() {
             );
             let mut spec = stack.services.remove("app").unwrap();
             let state = ServiceState {
-                service: &json!({ "Spec": spec }),
+                service: &Service(json!({ "Spec": spec })),
                 tasks: &[],
                 run_tasks: &[],
                 nodes: &[],
@@ -155,7 +155,7 @@ fn a_stopped_service_gets_the_checks_of_a_running_one_and_its_start_asks() {
                 state.check(&ServiceChange::Start, Vec::new()).risks.len(),
                 usize::from(lacks_data)
             );
-            stopped::start(&mut spec);
+            spec.start();
             assert_eq!(spec, running);
         }
     }
@@ -194,7 +194,9 @@ fn containers_stay_blocked_while_an_earlier_task_could_start() {
         ("stopped", "", "remove", "pending", true),
         ("stopped", "lost", "shutdown", "running", true),
     ] {
-        let mut task = json!({ "ServiceID": service, "NodeID": node, "DesiredState": desired, "Status": { "State": state } });
+        let mut task = Task(
+            json!({ "ServiceID": service, "NodeID": node, "DesiredState": desired, "Status": { "State": state } }),
+        );
         if desired == "complete" {
             task["JobIteration"] = json!({});
         }
@@ -409,12 +411,11 @@ fn e4_a_rehearsal_stops_every_kind_of_service() {
             "docker service update",
         ),
     ] {
-        let mut spec = json!({ "Name": "app", "Mode": mode, "Labels": labels });
+        let mut spec = Spec(json!({ "Name": "app", "Mode": mode, "Labels": labels }));
         let stopped = rehearsal::stop_service(&mut spec).unwrap();
         assert!(stopped.start.starts_with(start), "{stopped:?}");
         assert!(
-            crate::spec::stopped::is_stopped(&spec)
-                || spec["TaskTemplate"]["Placement"]["Constraints"][0].is_string()
+            spec.is_stopped() || spec["TaskTemplate"]["Placement"]["Constraints"][0].is_string()
         );
     }
 }

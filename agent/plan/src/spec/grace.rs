@@ -3,11 +3,10 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use serde_json::Value;
 use swarmer_core::model::{duration, list};
 
 use super::swarm::SwarmService;
-use super::task::TaskView;
+use crate::spec::Task;
 
 /// Docker's grace period for a service that sets none.
 pub const DEFAULT_GRACE: Duration = Duration::from_secs(10);
@@ -23,10 +22,17 @@ pub struct StoppingContainer {
     pub grace: Duration,
 }
 
-/// The grace period of a task in Docker's JSON.
-pub fn of_task(task: &Value) -> Duration {
-    let nanos = TaskView::of(task).container().stop_grace_period();
-    nanos.map_or(DEFAULT_GRACE, Duration::from_nanos)
+impl Task {
+    /// The grace period of a task in Docker's JSON.
+    pub fn stop_grace_period(&self) -> Duration {
+        let nanos = self.container().stop_grace_period();
+        nanos.map_or(DEFAULT_GRACE, Duration::from_nanos)
+    }
+
+    /// Whether Swarm stops the task's container. A drain does not stop jobs.
+    pub fn is_stopped_by_swarm(&self, is_drained: bool) -> bool {
+        !self.is_wanted() || self.has_ended() || is_drained && !self.is_job()
+    }
 }
 
 /// The grace period of a service's container. The `recorded` services lack those with the default, and also those
@@ -38,12 +44,6 @@ pub fn of_service(name: &str, recorded: &[SwarmService], was_signalled: bool) ->
         None if was_signalled => UNKNOWN_GRACE,
         None => DEFAULT_GRACE,
     }
-}
-
-/// Whether Swarm stops the task's container. A drain does not stop jobs.
-pub fn is_stopped_by_swarm(task: &Value, is_drained: bool) -> bool {
-    let task = TaskView::of(task);
-    !task.is_wanted() || task.has_ended() || is_drained && !task.is_job()
 }
 
 /// Describes the containers that are still worth waiting for. One that has outlived its grace period is not being
@@ -108,8 +108,10 @@ mod tests {
             ("shutdown", "running", Some(1), true, true),
         ] {
             let job = job.map(|index| json!({ "Index": index }));
-            let task = json!({ "DesiredState": desired, "Status": { "State": state }, "JobIteration": job });
-            assert_eq!(is_stopped_by_swarm(&task, is_drained), expected, "{task}");
+            let task = Task(
+                json!({ "DesiredState": desired, "Status": { "State": state }, "JobIteration": job }),
+            );
+            assert_eq!(task.is_stopped_by_swarm(is_drained), expected, "{task}");
         }
     }
 }

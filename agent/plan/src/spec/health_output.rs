@@ -5,8 +5,9 @@ use serde_json::Value;
 use super::json::{items, string, unix_millis};
 use super::mask::Secrets;
 use super::stack::Stack;
-use super::task::{TaskState, TaskView};
+use super::task::TaskState;
 use super::views::ContainerView;
+use crate::spec::Task;
 
 /// Docker cuts the output at 4,096 bytes, possibly within a secret, so only the beginning is kept.
 const MOST_BYTES: usize = 1000;
@@ -17,11 +18,13 @@ pub fn is_unhealthy(error: &str) -> bool {
     error.contains("unhealthy")
 }
 
-/// Whether a task may have failed its health check, or has yet to pass it. Swarm reports no error if an unhealthy
-/// container obeys its stop signal with exit code 0.
-pub fn explains(task: &Value) -> bool {
-    let task = TaskView::of(task);
-    is_unhealthy(task.error()) || matches!(task.state(), TaskState::Starting | TaskState::Complete)
+impl Task {
+    /// Whether a task may have failed its health check, or has yet to pass it. Swarm reports no error if an unhealthy
+    /// container obeys its stop signal with exit code 0.
+    pub fn is_explained_by_health_check(&self) -> bool {
+        is_unhealthy(self.error())
+            || matches!(self.state(), TaskState::Starting | TaskState::Complete)
+    }
 }
 
 /// The failed checks in `docker inspect`. Checks continue while the container is being stopped, so those that ended

@@ -3,12 +3,11 @@
 use std::path::Path;
 
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
 
 use super::labels::{CACHE_LABEL, CACHE_PATHS_LABEL, SHARED_LABEL};
 use super::pins::ServiceVolumes;
-use super::placement::meets;
-use super::views::{MountView, SpecView};
+use super::views::MountView;
+use super::{Node, Spec};
 
 /// These paths, and everything below them, belong to the node. No application expects them to follow it.
 const SYSTEM_PATHS: [&str; 19] = [
@@ -49,28 +48,72 @@ pub struct HostData {
 
 impl HostData {
     /// `nodes`: all nodes of the Swarm.
-    pub fn of(spec: &Value, nodes: &[Value]) -> Option<Self> {
-        let paths = host_directories(spec);
+    pub fn of(spec: &Spec, nodes: &[Node]) -> Option<Self> {
+        let paths = spec.host_directories();
         if paths.is_empty() {
             return None;
         }
-        let service = ServiceVolumes::of(SpecView(spec).name(), spec);
-        let fits = |node: &&Value| service.constraints.iter().all(|text| meets(node, text));
+        let service = ServiceVolumes::of(spec.name(), spec);
+        let fits = |node: &&Node| service.constraints.iter().all(|text| node.meets(text));
         Some(Self {
             paths: paths.into_iter().map(str::to_owned).collect(),
-            host: required_host(spec).map(str::to_owned),
+            host: spec.required_host().map(str::to_owned),
             may_move: service.replicas.is_some() && nodes.iter().filter(fits).count() > 1,
             service: service.name,
         })
     }
 }
 
-/// The host name that a service's constraints require.
-pub fn required_host(spec: &Value) -> Option<&str> {
-    SpecView(spec).constraints().find_map(|constraint| {
-        let (key, value) = constraint.split_once("==")?;
-        (key.trim() == "node.hostname").then(|| value.trim())
-    })
+impl Spec {
+    /// The host name that a service's constraints require.
+    pub fn required_host(&self) -> Option<&str> {
+        self.constraints().find_map(|constraint| {
+            let (key, value) = constraint.split_once("==")?;
+            (key.trim() == "node.hostname").then(|| value.trim())
+        })
+    }
+
+    /// Whether the mount at `target` has this label, or the service or its containers have it for that path.
+    pub fn is_marked(&self, target: &str, label: &str) -> bool {
+        let is_labelled =
+            |mount: MountView| mount.target() == target && mount.label(label) == "true";
+        covers(self.label(label), target)
+            || label == CACHE_LABEL && covers(self.label(CACHE_PATHS_LABEL), target)
+            || covers(self.container().label(label), target)
+            || self.mounts().any(is_labelled)
+    }
+
+    /// The writable mounts that are marked neither as a cache nor as shared.
+    pub(crate) fn unmarked_mounts(&self) -> impl Iterator<Item = MountView<'_>> {
+        self.mounts().filter(|mount| {
+            let has_label = |label: &&str| self.is_marked(mount.target(), label);
+            !mount.is_read_only() && ![CACHE_LABEL, SHARED_LABEL].iter().any(has_label)
+        })
+    }
+
+    /// The host paths in which the service keeps data.
+    pub fn host_directories(&self) -> Vec<&str> {
+        let paths = self
+            .unmarked_mounts()
+            .filter_map(|mount| match mount.kind() {
+                "bind" => Some(mount.source()),
+                _ => bound_path(mount),
+            });
+        paths.filter(|path| !belongs_to_node(path)).collect()
+    }
+
+    /// Whether the service keeps data in one of these host directories, or reads files in one.
+    pub fn uses_any_directory(&self, directories: &[impl AsRef<Path>]) -> bool {
+        let read = self
+            .mounts()
+            .filter(|mount| mount.kind() == "bind" && mount.is_read_only());
+        let mut used = read.map(MountView::source).chain(self.host_directories());
+        used.any(|path| {
+            directories
+                .iter()
+                .any(|directory| Path::new(path).starts_with(directory))
+        })
+    }
 }
 
 /// Whether the value of a label such as `swarmer.cache` covers a path in the container. It is `true`, or a list of paths.
@@ -80,52 +123,12 @@ pub fn covers(value: &str, target: &str) -> bool {
         .any(|word| word == "true" || word.starts_with('/') && Path::new(word) == Path::new(target))
 }
 
-/// Whether the mount at `target` has this label, or the service or its containers have it for that path.
-pub fn is_marked(spec: &Value, target: &str, label: &str) -> bool {
-    let spec = SpecView(spec);
-    let is_labelled = |mount: MountView| mount.target() == target && mount.label(label) == "true";
-    covers(spec.label(label), target)
-        || label == CACHE_LABEL && covers(spec.label(CACHE_PATHS_LABEL), target)
-        || covers(spec.container().label(label), target)
-        || spec.mounts().any(is_labelled)
-}
-
-/// The writable mounts that are marked neither as a cache nor as shared.
-pub(crate) fn unmarked_mounts(spec: &Value) -> impl Iterator<Item = MountView<'_>> {
-    SpecView(spec).mounts().filter(|mount| {
-        let has_label = |label: &&str| is_marked(spec, mount.target(), label);
-        !mount.is_read_only() && ![CACHE_LABEL, SHARED_LABEL].iter().any(has_label)
-    })
-}
-
 /// The host path or device behind a writable volume of the local driver. Network shares are not on the host.
 pub(crate) fn bound_path(mount: MountView<'_>) -> Option<&str> {
     let device = mount.driver_options()["device"].as_str()?;
     let is_local = matches!(mount.driver(), "" | "local");
     let is_path = device.starts_with('/') && !device.starts_with("//");
     (is_local && is_path && !mount.is_read_only()).then_some(device)
-}
-
-/// The host paths in which the service keeps data.
-pub fn host_directories(spec: &Value) -> Vec<&str> {
-    let paths = unmarked_mounts(spec).filter_map(|mount| match mount.kind() {
-        "bind" => Some(mount.source()),
-        _ => bound_path(mount),
-    });
-    paths.filter(|path| !belongs_to_node(path)).collect()
-}
-
-/// Whether the service keeps data in one of these host directories, or reads files in one.
-pub fn uses_any(spec: &Value, directories: &[impl AsRef<Path>]) -> bool {
-    let read = SpecView(spec)
-        .mounts()
-        .filter(|mount| mount.kind() == "bind" && mount.is_read_only());
-    let mut used = read.map(MountView::source).chain(host_directories(spec));
-    used.any(|path| {
-        directories
-            .iter()
-            .any(|directory| Path::new(path).starts_with(directory))
-    })
 }
 
 fn belongs_to_node(path: &str) -> bool {
@@ -166,8 +169,8 @@ mod tests {
             (read_only, json!({}), false),
         ] {
             let container = json!({ "Mounts": [mount], "Labels": labels });
-            let spec = json!({ "TaskTemplate": { "ContainerSpec": container } });
-            assert_eq!(!host_directories(&spec).is_empty(), is_data, "{spec}");
+            let spec = Spec(json!({ "TaskTemplate": { "ContainerSpec": container } }));
+            assert_eq!(!spec.host_directories().is_empty(), is_data, "{spec}");
         }
     }
 }

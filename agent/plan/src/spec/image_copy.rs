@@ -6,7 +6,7 @@
 use serde_json::Value;
 
 use super::image::ImageRef;
-use super::views::SpecView;
+use crate::spec::Spec;
 
 /// The beginning of every copy's repository.
 pub const COPIES: &str = "swarmer-copies/";
@@ -79,15 +79,17 @@ pub fn original(image: &str) -> String {
     }
 }
 
-/// The user's name for the image of a service's specification.
-pub fn original_of(spec: &Value) -> String {
-    original(SpecView(spec).image())
-}
+impl Spec {
+    /// The user's name for the image of a service's specification.
+    pub fn original_image(&self) -> String {
+        original(self.image())
+    }
 
-/// Replaces a copy in a service's specification with its original.
-pub fn name_original(spec: &mut Value) {
-    if let Some(Value::String(image)) = spec.pointer_mut("/TaskTemplate/ContainerSpec/Image") {
-        *image = original(image);
+    /// Replaces a copy in a service's specification with its original.
+    pub fn name_original_image(&mut self) {
+        if let Some(Value::String(image)) = self.pointer_mut("/TaskTemplate/ContainerSpec/Image") {
+            *image = original(image);
+        }
     }
 }
 

@@ -5,8 +5,7 @@ use std::collections::BTreeMap;
 use jiff::Timestamp;
 use serde_json::Value;
 
-use crate::spec::task::TaskView;
-use crate::spec::views::{ServiceView, SpecView};
+use crate::spec::{Service, Spec, Task};
 
 /// The elements of an array.
 pub fn items(value: &Value) -> impl Iterator<Item = &Value> {
@@ -41,26 +40,26 @@ pub fn unix_millis(timestamp: &Value) -> u64 {
 }
 
 /// The container settings in a service's specification.
-pub fn container_spec(spec: &Value) -> &Value {
-    SpecView(spec).container().0
+pub fn container_spec(spec: &Spec) -> &Value {
+    spec.container().0
 }
 
 /// Tasks, grouped so that finding those of each service does not read all tasks again.
-pub struct TasksByService<'t>(BTreeMap<&'t str, Vec<&'t Value>>);
+pub struct TasksByService<'t>(BTreeMap<&'t str, Vec<&'t Task>>);
 
 impl<'t> TasksByService<'t> {
-    pub fn new(tasks: impl IntoIterator<Item = &'t Value>) -> Self {
+    pub fn new(tasks: impl IntoIterator<Item = &'t Task>) -> Self {
         let mut groups: BTreeMap<_, Vec<_>> = BTreeMap::new();
         for task in tasks {
-            let service = TaskView::of(task).service_id();
+            let service = task.service_id();
             groups.entry(service).or_default().push(task);
         }
         Self(groups)
     }
 
     /// Returns the tasks of a service, in the order in which Docker has listed them.
-    pub fn of(&self, service: &Value) -> impl Iterator<Item = &'t Value> {
-        let own = self.0.get(ServiceView(service).id());
+    pub fn of(&self, service: &Service) -> impl Iterator<Item = &'t Task> {
+        let own = self.0.get(service.id());
         own.into_iter().flatten().copied()
     }
 }
@@ -74,10 +73,10 @@ mod tests {
     #[test]
     fn a_service_gets_only_its_own_tasks_in_their_order() {
         let tasks = [("3", "web"), ("2", "db"), ("1", "web")];
-        let tasks = tasks.map(|(id, service)| json!({ "ID": id, "ServiceID": service }));
+        let tasks = tasks.map(|(id, service)| Task(json!({ "ID": id, "ServiceID": service })));
         let grouped = TasksByService::new(&tasks);
         for (service, expected) in [("web", &["3", "1"][..]), ("db", &["2"]), ("new", &[])] {
-            let service = json!({ "ID": service });
+            let service = Service(json!({ "ID": service }));
             let own = grouped.of(&service).map(|task| string(&task["ID"]));
             assert_eq!(own.collect::<Vec<_>>(), expected);
         }

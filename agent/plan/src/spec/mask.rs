@@ -16,8 +16,8 @@ use super::credentials::{begins_with_port, is_credential, query, url_password};
 use super::json::{container_spec, entries, string};
 use super::labels::{IMAGE_LABEL, STACK_LABEL};
 use super::stack::Stack;
-use super::task::TaskView;
 use super::views::ContainerSpecView;
+use crate::spec::Task;
 
 /// Output is masked with this many more bytes than are kept, so that its limit does not cut a secret in two.
 pub const MARGIN: usize = 1024;
@@ -109,9 +109,9 @@ impl Secrets {
     }
 
     /// The secrets in a task's own specification, which its service may have replaced long ago.
-    pub fn of_task(task: &Value) -> Self {
+    pub fn of_task(task: &Task) -> Self {
         let mut secrets = Self::default();
-        secrets.add(task, TaskView::of(task).container().0);
+        secrets.add(task, task.container().0);
         secrets
     }
 

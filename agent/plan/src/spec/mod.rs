@@ -30,3 +30,7 @@ pub mod stopped;
 pub mod swarm;
 pub mod task;
 pub mod views;
+
+pub use node::Node;
+pub use task::Task;
+pub use views::{Service, Spec};

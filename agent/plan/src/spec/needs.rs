@@ -3,9 +3,8 @@
 use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
 
-use super::views::SpecView;
+use crate::spec::Spec;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
@@ -20,9 +19,9 @@ pub struct Needs {
 }
 
 impl Needs {
-    pub fn of(spec: &Value) -> Self {
-        let task = SpecView(spec).template();
-        let on_host = SpecView(spec).ports().filter(|port| port.is_host_mode());
+    pub fn of(spec: &Spec) -> Self {
+        let task = spec.template();
+        let on_host = spec.ports().filter(|port| port.is_host_mode());
         let host_ports = on_host.filter_map(|port| {
             let number = port.published().filter(|number| *number > 0)?;
             let protocol = port.protocol().filter(|protocol| !protocol.is_empty());

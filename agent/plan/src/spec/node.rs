@@ -4,7 +4,8 @@ use serde_json::Value;
 
 use super::json::unix_millis;
 use super::views::ResourcesView;
-use super::views::field::{Field, fields, labeled, views};
+use super::views::field::{Field, fields, labeled};
+use super::views::object::objects;
 
 /// Whether a node of the Swarm takes tasks.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -31,9 +32,9 @@ impl Availability {
     }
 }
 
-views! {
-    /// A node as Docker lists it. Null stands for a missing node, which has no state and no availability.
-    NodeView {
+objects! {
+    /// A node as Docker lists it.
+    Node {
         id: &'j str = ID;
         version: u64 = Version.Index;
         /// In Unix milliseconds.
@@ -55,58 +56,58 @@ views! {
     }
 }
 
-labeled!(NodeView);
+labeled!(&'j Self: Node);
 
-impl NodeView<'_> {
+impl Node {
     /// Whether the node is connected to the Swarm's leader.
-    pub fn is_ready(self) -> bool {
+    pub fn is_ready(&self) -> bool {
         self.state_name() == "ready"
     }
 
-    pub fn is_down(self) -> bool {
+    pub fn is_down(&self) -> bool {
         self.state_name() == "down"
     }
 
     /// Whether a new Swarm leader still waits for the node to connect.
-    pub fn is_awaited(self) -> bool {
+    pub fn is_awaited(&self) -> bool {
         self.state_name() == "unknown"
     }
 
     /// `is_alive` is the state of the node's agent, if it has one. It decides alone while the Swarm awaits the node.
-    pub fn is_reachable(self, is_alive: Option<bool>) -> bool {
+    pub fn is_reachable(&self, is_alive: Option<bool>) -> bool {
         is_alive.map_or(self.is_ready(), |is_alive| {
             is_alive && (self.is_ready() || self.is_awaited())
         })
     }
 
-    pub fn is_manager(self) -> bool {
+    pub fn is_manager(&self) -> bool {
         self.role_name() == "manager"
     }
 
-    pub fn has_availability(self, availability: Availability) -> bool {
+    pub fn has_availability(&self, availability: Availability) -> bool {
         self.availability_name() == availability.name()
     }
 
-    pub fn is_active(self) -> bool {
+    pub fn is_active(&self) -> bool {
         self.has_availability(Availability::Active)
     }
 
-    pub fn is_paused(self) -> bool {
+    pub fn is_paused(&self) -> bool {
         self.has_availability(Availability::Pause)
     }
 
-    pub fn is_drained(self) -> bool {
+    pub fn is_drained(&self) -> bool {
         self.has_availability(Availability::Drain)
     }
 
     /// Whether Swarm may schedule tasks on this node.
-    pub fn is_schedulable(self) -> bool {
+    pub fn is_schedulable(&self) -> bool {
         self.is_ready() && self.is_active()
     }
 }
 
-pub fn find_node<'j>(nodes: &'j [Value], id: &str) -> Option<&'j Value> {
-    nodes.iter().find(|node| NodeView(node).id() == id)
+pub fn find_node<'j>(nodes: &'j [Node], id: &str) -> Option<&'j Node> {
+    nodes.iter().find(|node| node.id() == id)
 }
 
 #[cfg(test)]
@@ -123,8 +124,8 @@ mod tests {
             ("unknown", None, false),
             ("down", Some(true), false),
         ] {
-            let node = serde_json::json!({ "Status": { "State": state } });
-            let found = NodeView(&node).is_reachable(is_alive);
+            let node = Node(serde_json::json!({ "Status": { "State": state } }));
+            let found = node.is_reachable(is_alive);
             assert_eq!(found, expected, "{state}, {is_alive:?}");
         }
     }

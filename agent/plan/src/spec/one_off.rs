@@ -1,9 +1,6 @@
 //! The names and labels of the Swarm services that `swarmer run` and scheduled jobs create.
 
-use serde_json::Value;
-
-use super::job_labels::is_template;
-use super::views::SpecView;
+use crate::spec::Spec;
 
 /// The ID of the session that keeps the service alive, [`DETACHED`] or [`SCHEDULED`].
 pub const RUN_LABEL: &str = "swarmer:run";
@@ -47,20 +44,22 @@ pub fn is_run_of(run: &str, service: &str) -> bool {
     is_run(run) && prefix(run) == prefix(&run_name(service, 0))
 }
 
-/// Whether a service may be meant to run once: Docker never restarts it, and nothing shows that it is a server.
-pub fn is_one_shot(spec: &Value) -> bool {
-    is_never_restarted(spec) && !is_server(spec)
-}
+impl Spec {
+    /// Whether a service may be meant to run once: Docker never restarts it, and nothing shows that it is a server.
+    pub fn is_one_shot(&self) -> bool {
+        self.is_never_restarted() && !self.is_server()
+    }
 
-/// Whether the service has ports, a health check or a host name.
-pub fn is_server(spec: &Value) -> bool {
-    let check = SpecView(spec).container().health_test().next();
-    SpecView(spec).is_public() || check.is_some_and(|kind| kind != "NONE")
-}
+    /// Whether the service has ports, a health check or a host name.
+    pub fn is_server(&self) -> bool {
+        let check = self.container().health_test().next();
+        self.is_public() || check.is_some_and(|kind| kind != "NONE")
+    }
 
-/// Writing the template of a scheduled job runs nothing, so it does not count.
-pub fn is_never_restarted(spec: &Value) -> bool {
-    SpecView(spec).restart_condition() == "none" && !is_template(spec)
+    /// Writing the template of a scheduled job runs nothing, so it does not count.
+    pub fn is_never_restarted(&self) -> bool {
+        self.restart_condition() == "none" && !self.is_job_template()
+    }
 }
 
 #[cfg(test)]

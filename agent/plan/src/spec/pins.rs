@@ -2,17 +2,14 @@
 
 use std::collections::BTreeSet;
 
-use serde_json::Value;
-
 use crate::spec::json::string;
 use crate::spec::labels::{CACHE_LABEL, REPLICATE_LABEL, SHARED_LABEL};
 use crate::spec::needs::Needs;
-use crate::spec::one_off::{is_one_shot, is_run};
-use crate::spec::replicas::is_half_way;
-use crate::spec::slow_stop;
+use crate::spec::one_off::is_run;
 use crate::spec::stack::Stack;
-use crate::spec::task::{TaskState, TaskView};
-use crate::spec::views::{MountView, ServiceView, SpecView};
+use crate::spec::task::TaskState;
+use crate::spec::views::MountView;
+use crate::spec::{Service, Spec, Task, slow_stop};
 
 /// The value of the label on a volume's owner.
 pub const HERE: &str = "here";
@@ -49,25 +46,35 @@ pub(crate) fn names_a_host(constraint: &str) -> bool {
     matches!(key, Some("node.hostname" | "node.id"))
 }
 
-/// Replaces the constraints that pin a service's specification to the volume with `text`, or removes them.
-pub fn set_pin(spec: &mut Value, volume: &str, text: Option<&str>) {
-    let present = SpecView(spec).constraints();
-    let count = present.len();
-    let others = present.filter(|constraint| pinned_by(constraint) != Some(volume));
-    let wanted: Vec<String> = others.chain(text).map(str::to_owned).collect();
-    if text.is_some() || wanted.len() < count {
-        SpecView::set_constraints(spec, wanted);
+impl Spec {
+    /// Replaces the constraints that pin a service's specification to the volume with `text`, or removes them.
+    pub fn set_pin(&mut self, volume: &str, text: Option<&str>) {
+        let present = self.constraints();
+        let count = present.len();
+        let others = present.filter(|constraint| pinned_by(constraint) != Some(volume));
+        let wanted: Vec<String> = others.chain(text).map(str::to_owned).collect();
+        if text.is_some() || wanted.len() < count {
+            self.set_constraints(wanted);
+        }
     }
-}
 
-/// Whether a service writes to a volume that is no cache, or to a path of its node.
-pub fn has_data(spec: &Value) -> bool {
-    data_mounts(spec).next().is_some()
-}
+    /// Whether a service writes to a volume that is no cache, or to a path of its node.
+    pub fn has_data(&self) -> bool {
+        self.data_mounts().next().is_some()
+    }
 
-/// Whether a service has data other than uploads and static files.
-pub fn may_have_database(spec: &Value) -> bool {
-    !data_mounts(spec).all(holds_served_files)
+    /// Whether a service has data other than uploads and static files.
+    pub fn may_have_database(&self) -> bool {
+        !self.data_mounts().all(holds_served_files)
+    }
+
+    pub(crate) fn data_mounts(&self) -> impl Iterator<Item = MountView<'_>> {
+        self.mounts().filter(|mount| {
+            let source = mount.source();
+            let is_storage = !source.is_empty() && !source.ends_with(".sock");
+            is_storage && mount.writes_data()
+        })
+    }
 }
 
 /// Whether the name of a mount's directory is a usual one for uploads or static files.
@@ -89,14 +96,6 @@ pub fn holds_served_files(mount: MountView) -> bool {
     .contains(&name)
 }
 
-pub(crate) fn data_mounts(spec: &Value) -> impl Iterator<Item = MountView<'_>> {
-    SpecView(spec).mounts().filter(|mount| {
-        let source = mount.source();
-        let is_storage = !source.is_empty() && !source.ends_with(".sock");
-        is_storage && mount.writes_data()
-    })
-}
-
 /// The state of a service's tasks.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Tasks {
@@ -114,23 +113,21 @@ pub struct Tasks {
 
 impl Tasks {
     /// `service` and `tasks` are as Docker lists them. The tasks of other services are ignored.
-    pub fn of<'t>(service: &Value, tasks: impl IntoIterator<Item = &'t Value>) -> Self {
-        let own: Vec<_> = TaskView::all_of(tasks, service).collect();
+    pub fn of<'t>(service: &Service, tasks: impl IntoIterator<Item = &'t Task>) -> Self {
+        let own: Vec<_> = service.tasks_in(tasks).collect();
         let wanted = || own.iter().filter(|task| task.is_active());
         let nodes = wanted().map(|task| task.node_id().to_owned());
         let started = wanted().filter(|task| task.state().is_started());
         // The text is more precise than milliseconds.
-        let newest = own
-            .iter()
-            .max_by_key(|task| string(&task.json["CreatedAt"]));
+        let newest = own.iter().max_by_key(|task| string(&task["CreatedAt"]));
         Self {
             nodes: nodes.filter(|node| !node.is_empty()).collect(),
             started: started.map(|task| task.id().to_owned()).collect(),
             have_pending: wanted().any(|task| task.state() == TaskState::Pending),
             have_completed: wanted().next().is_none()
-                && ServiceView(service).spec().may_end()
+                && service.spec().may_end()
                 && newest.is_some_and(|task| task.raw_state() == TaskState::Complete),
-            are_updating: ServiceView(service).is_updating() || is_half_way(service),
+            are_updating: service.is_updating() || service.is_half_way(),
         }
     }
 }
@@ -181,8 +178,8 @@ impl ServiceVolumes {
         services.map(|(name, spec)| Self::of(name, spec))
     }
 
-    pub fn of(name: &str, spec: &Value) -> Self {
-        let view = SpecView(spec);
+    pub fn of(name: &str, spec: &Spec) -> Self {
+        let view = spec;
         let grace = view.container().stop_grace_period();
         let mut service = Self {
             name: name.to_owned(),
@@ -192,7 +189,7 @@ impl ServiceVolumes {
             replicas: view.replicas_or_one(),
             starts_first: view.starts_first() || view.rollback_order() == "start-first",
             grace: grace.map_or(10, |nanos| nanos.div_ceil(1_000_000_000)),
-            is_job: is_one_shot(spec) || view.is_job(),
+            is_job: spec.is_one_shot() || view.is_job(),
             ..Self::default()
         };
         for text in view.constraints() {
@@ -305,10 +302,10 @@ mod tests {
             ("db", "shutdown", "pending", false),
             ("web", "running", "pending", false),
         ] {
-            let task = json!({
+            let task = Task(json!({
                 "ServiceID": service, "DesiredState": desired, "Status": { "State": state },
-            });
-            let tasks = Tasks::of(&json!({ "ID": "db" }), [&task]);
+            }));
+            let tasks = Tasks::of(&Service(json!({ "ID": "db" })), [&task]);
             assert_eq!(tasks.have_pending, expected, "{task}");
         }
     }

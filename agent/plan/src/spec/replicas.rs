@@ -1,8 +1,6 @@
 //! The service labels of failover. They let the Swarm itself remember which replicas are temporary.
 
-use serde_json::Value;
-
-use crate::spec::views::{ServiceView, SpecView};
+use crate::spec::{Service, Spec};
 
 /// A service's label, `ASKED+TEMPORARY`.
 pub const TEMPORARY_REPLICAS: &str = "swarmer:stand-ins";
@@ -39,21 +37,21 @@ impl Replicas {
     }
 
     /// Reads a service's specification. `None`: the service is not replicated.
-    pub fn of_spec(spec: &Value) -> Option<Self> {
-        let label = SpecView(spec).find_label(TEMPORARY_REPLICAS);
-        Some(Self::read(SpecView(spec).replicas()?, label))
+    pub fn of_spec(spec: &Spec) -> Option<Self> {
+        let label = spec.find_label(TEMPORARY_REPLICAS);
+        Some(Self::read(spec.replicas()?, label))
     }
 
     /// Reads a whole service. Its previous specification also reveals an operator who scaled the service to
     /// exactly the raised count: that update keeps the label, and changes either the count or nothing at all.
-    pub fn of_service(service: &Value) -> Option<Self> {
-        let spec = ServiceView(service).spec();
-        let previous = ServiceView(service).previous_spec();
-        let replicas = Self::of_spec(spec.0)?;
+    pub fn of_service(service: &Service) -> Option<Self> {
+        let spec = service.spec();
+        let previous = service.previous_spec();
+        let replicas = Self::of_spec(spec)?;
         let was_scaled = spec.find_label(TEMPORARY_REPLICAS)
             == previous.find_label(TEMPORARY_REPLICAS)
             && (spec.mode() != previous.mode() || spec == previous)
-            && !is_rolled_back(service);
+            && !service.is_rolled_back();
         Some(if was_scaled {
             Self::read(replicas.all(), None)
         } else {
@@ -70,17 +68,19 @@ impl Replicas {
     }
 }
 
-/// Whether the service's last update was the first of a change's two. The label [`PASSING`] is also present
-/// after a rollback, and after an operator's update that follows a rollback.
-pub fn is_half_way(service: &Value) -> bool {
-    let label = ServiceView(service).find_label(PASSING);
-    let previous = ServiceView(service).previous_spec();
-    label.is_some()
-        && previous.0.is_object()
-        && label != previous.find_label(PASSING)
-        && !is_rolled_back(service)
-}
+impl Service {
+    /// Whether the service's last update was the first of a change's two. The label [`PASSING`] is also present
+    /// after a rollback, and after an operator's update that follows a rollback.
+    pub fn is_half_way(&self) -> bool {
+        let label = self.find_label(PASSING);
+        let previous = self.previous_spec();
+        label.is_some()
+            && previous.is_object()
+            && label != previous.find_label(PASSING)
+            && !self.is_rolled_back()
+    }
 
-pub fn is_rolled_back(service: &Value) -> bool {
-    ServiceView(service).update_state().starts_with("rollback")
+    pub fn is_rolled_back(&self) -> bool {
+        self.update_state().starts_with("rollback")
+    }
 }

@@ -9,10 +9,11 @@ use serde_json::Value;
 
 use super::json::container_spec;
 use super::labels::SHARED_LABEL;
-use super::node::{NodeView, find_node};
+use super::node::find_node;
 use super::one_off::is_run;
-use super::task::{TaskState, TaskView};
-use super::views::{ContainerSpecView, MountView, ServiceView, SpecView, TemplateView, both_specs};
+use super::task::TaskState;
+use super::views::{ContainerSpecView, MountView, TemplateView};
+use super::{Node, Service, Spec, Task};
 
 /// The IDs of the container's node and of the container follow.
 const CONSTRAINT: &str = "node.id == swarmer-awaits-";
@@ -31,23 +32,48 @@ pub fn awaited(template: &Value) -> Option<(&str, &str)> {
         .find_map(|constraint| constraint.strip_prefix(CONSTRAINT)?.split_once('-'))
 }
 
-/// Whether a service waits for its previous container, and no longer than that may take to stop.
-pub fn is_within_grace(service: &Value, now: u64) -> bool {
-    let [grace, earlier] =
-        both_specs(service).map(|spec| stop_time(container_spec(spec)).unwrap_or(SLOW));
-    let service = ServiceView(service);
-    let waited = Duration::from_millis(now.saturating_sub(service.updated()));
-    awaited(service.spec().template().0).is_some() && waited < grace.max(earlier) + SLOW
+impl Service {
+    /// Whether a service waits for its previous container, and no longer than that may take to stop.
+    pub fn is_within_grace(&self, now: u64) -> bool {
+        let [grace, earlier] = self
+            .both_specs()
+            .map(|spec| stop_time(container_spec(spec)).unwrap_or(SLOW));
+        let waited = Duration::from_millis(now.saturating_sub(self.updated()));
+        awaited(self.spec().template().0).is_some() && waited < grace.max(earlier) + SLOW
+    }
 }
 
-pub fn set_awaited(spec: &mut Value, awaited: Option<(&str, &str)>) {
-    if awaited != self::awaited(SpecView(spec).template().0) {
-        let others = SpecView(spec)
-            .constraints()
-            .filter(|text| !is_constraint(text));
-        let own = awaited.map(|(node, container)| format!("{CONSTRAINT}{node}-{container}"));
-        let all: Vec<String> = others.map(str::to_owned).chain(own).collect();
-        SpecView::set_constraints(spec, all);
+impl Spec {
+    pub fn set_awaited(&mut self, awaited: Option<(&str, &str)>) {
+        if awaited != self::awaited(self.template().0) {
+            let others = self.constraints().filter(|text| !is_constraint(text));
+            let own = awaited.map(|(node, container)| format!("{CONSTRAINT}{node}-{container}"));
+            let all: Vec<String> = others.map(str::to_owned).chain(own).collect();
+            self.set_constraints(all);
+        }
+    }
+
+    /// Whether [`Writers::protect`] makes the task of a stopped service wait for its previous container when it starts.
+    pub fn start_waits(&self) -> bool {
+        let count = self.stopped_replicas().or(self.replicas_or_one());
+        count == Some(1)
+            && self.is_replicated()
+            && self.may_wait()
+            && exclusive_data(container_spec(self)).next().is_some()
+    }
+
+    fn may_wait(&self) -> bool {
+        !self.starts_first() && !is_run(self.name())
+    }
+
+    /// Whether two specifications in Docker's own spelling have different tasks, wherever these run.
+    pub fn differs_in_tasks(&self, other: &Spec) -> bool {
+        let [own, other] = [self, other].map(|spec| {
+            let mut template = spec.template().0.clone();
+            template["Placement"] = Value::Null;
+            (template, spec.endpoint())
+        });
+        own != other
     }
 }
 
@@ -66,36 +92,23 @@ pub fn stop_time(container: &Value) -> Option<Duration> {
     (grace > SLOW && exclusive_data(container).next().is_some()).then_some(grace)
 }
 
-/// Whether [`Writers::protect`] makes the task of a stopped service wait for its previous container when it starts.
-pub fn start_waits(spec: &Value) -> bool {
-    let count = super::stopped::stopped_replicas(spec).or(SpecView(spec).replicas_or_one());
-    count == Some(1)
-        && SpecView(spec).is_replicated()
-        && may_wait(spec)
-        && exclusive_data(container_spec(spec)).next().is_some()
-}
-
-fn may_wait(spec: &Value) -> bool {
-    !SpecView(spec).starts_first() && !is_run(SpecView(spec).name())
-}
-
 /// Docker's lists of the tasks of a service or its stack, and of all nodes.
 #[derive(Default)]
 pub struct Writers {
-    pub tasks: Vec<Value>,
-    pub nodes: Vec<Value>,
+    pub tasks: Vec<Task>,
+    pub nodes: Vec<Node>,
 }
 
 impl Writers {
     /// Rule S5 covers the containers on a node that is down.
     pub fn is_up(&self, node: &str) -> bool {
-        find_node(&self.nodes, node).is_some_and(|node| !NodeView(node).is_down())
+        find_node(&self.nodes, node).is_some_and(|node| !node.is_down())
     }
 
     /// The newest running task that has data of `spec`. It belongs to `service`, or to a service that was removed.
-    pub fn of(&self, service: &Value, spec: &Value) -> Option<TaskView<'_>> {
+    pub fn of(&self, service: &Service, spec: &Spec) -> Option<&Task> {
         let is_needed = |source| exclusive_data(container_spec(spec)).any(|own| own == source);
-        let writers = self.tasks.iter().map(TaskView::of).filter(|task| {
+        let writers = self.tasks.iter().filter(|task| {
             (task.belongs_to(service) || task.desired_state() == TaskState::Remove)
                 && task.state().is_started()
                 && self.is_up(task.node_id())
@@ -105,30 +118,20 @@ impl Writers {
     }
 
     /// Adds the constraint to the `wanted` specification if it needs it. `present` is the service, or null.
-    pub fn protect(&self, present: &Value, wanted: &mut Value, replaces_tasks: bool) {
-        let own = TaskView::all_of(&self.tasks, present);
+    pub fn protect(&self, present: &Service, wanted: &mut Spec, replaces_tasks: bool) {
+        let own = present.tasks_in(&self.tasks);
         // Stopping several tasks at once would turn a rolling update into an outage.
         let can_wait = own.filter(|task| task.is_active()).count() <= 1
-            && (SpecView(wanted).replicas_or_one() == Some(1) || SpecView(wanted).is_global())
-            && may_wait(wanted);
+            && (wanted.replicas_or_one() == Some(1) || wanted.is_global())
+            && wanted.may_wait();
         let writer = self.of(present, wanted).filter(|task| {
             let is_slow = stop_time(task.container().0).is_some();
             can_wait && (!task.is_wanted() || replaces_tasks && is_slow)
         });
         let container = writer.map(|task| (task.node_id(), task.container_id()));
-        let earlier = awaited(ServiceView(present).spec().template().0);
-        set_awaited(wanted, container.or(earlier));
+        let earlier = awaited(present.spec().template().0);
+        wanted.set_awaited(container.or(earlier));
     }
-}
-
-/// Whether two specifications in Docker's own spelling have different tasks, wherever these run.
-pub fn differ_in_tasks(one: &Value, other: &Value) -> bool {
-    let [one, other] = [one, other].map(|spec| {
-        let mut template = SpecView(spec).template().0.clone();
-        template["Placement"] = Value::Null;
-        (template, SpecView(spec).endpoint())
-    });
-    one != other
 }
 
 #[cfg(test)]
@@ -144,13 +147,13 @@ mod tests {
             (2, "stop-first", false),
             (1, "start-first", false),
         ] {
-            let mut spec = json!({
+            let mut spec = Spec(json!({
                 "Mode": { "Replicated": { "Replicas": replicas } }, "UpdateConfig": { "Order": order },
                 "TaskTemplate": { "ContainerSpec": { "Mounts": [{ "Source": "data" }] } },
-            });
-            assert_eq!(start_waits(&spec), waits);
-            crate::spec::stopped::stop(&mut spec, replicas);
-            assert_eq!(start_waits(&spec), waits);
+            }));
+            assert_eq!(spec.start_waits(), waits);
+            spec.stop(replicas);
+            assert_eq!(spec.start_waits(), waits);
         }
     }
 
@@ -205,19 +208,24 @@ mod tests {
                 *all.pointer_mut(path).unwrap() = value.clone();
             }
             let writers = Writers {
-                tasks: vec![all["task"].take()],
-                nodes: vec![all["node"].take()],
+                tasks: vec![Task(all["task"].take())],
+                nodes: vec![Node(all["node"].take())],
             };
-            let mut wanted = all["spec"].clone();
-            writers.protect(&json!({ "ID": "db" }), &mut wanted, all["replaces"] == true);
+            let mut wanted = Spec(all["spec"].clone());
+            writers.protect(
+                &Service(json!({ "ID": "db" })),
+                &mut wanted,
+                all["replaces"] == true,
+            );
             assert_eq!(
                 awaited(&wanted["TaskTemplate"]),
                 waits.then_some(("n", "c")),
                 "{edits:?}"
             );
             // A second update keeps waiting, even if Swarm has forgotten the task.
-            Writers::default().protect(&json!({ "Spec": wanted }), &mut all["spec"], true);
-            assert_eq!(all["spec"], wanted);
+            let mut second = Spec(all["spec"].take());
+            Writers::default().protect(&Service(json!({ "Spec": wanted })), &mut second, true);
+            assert_eq!(second, wanted);
         }
     }
 }

@@ -7,7 +7,7 @@ use serde_json::Value;
 
 use super::environment::{EnvironmentTemplate, TemplateAuthor};
 use super::json::{container_spec, items};
-use super::views::SpecView;
+use crate::spec::Spec;
 
 /// The last word of the health check that `swarmer up` adds to a web server or its backend.
 pub const PORT_CHECK: &str = "swarmer-port-check";
@@ -31,7 +31,7 @@ pub type KeyPath = Vec<String>;
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Stack {
     pub name: String,
-    pub services: BTreeMap<String, Value>,
+    pub services: BTreeMap<String, Spec>,
     pub networks: BTreeMap<String, Value>,
     /// The networks that must already exist.
     pub external_networks: BTreeSet<String>,
@@ -114,7 +114,7 @@ impl Stack {
         });
         let specs = || self.services.values();
         let has_network = |name: &str| {
-            let mut attached = specs().flat_map(|spec| SpecView(spec).networks());
+            let mut attached = specs().flat_map(|spec| spec.networks());
             attached.any(|network| network.target() == name)
         };
         let has_file = |list: &str, key: &str, name: &str| {

@@ -6,7 +6,7 @@
 use serde_json::Value;
 
 use super::replicas::TEMPORARY_REPLICAS;
-use super::views::SpecView;
+use crate::spec::Spec;
 
 /// The number of replicas before the stop. On a scheduled job, the label pauses the schedule.
 pub const STOPPED_LABEL: &str = "swarmer:stopped";
@@ -16,56 +16,58 @@ pub(crate) const NO_NODE: &str = "node.id == swarmer-stopped";
 /// No node meets this constraint either. A restore stops Swarm's jobs with it, which `swarmer start` does not accept.
 pub(crate) const NOT_RESTORED: &str = "node.labels.swarmer.data==restored";
 
-/// The earlier replica count of a stopped service. Plain Docker may have started the service, and left the label.
-pub fn stopped_replicas(spec: &Value) -> Option<u64> {
-    let count = SpecView(spec).find_label(STOPPED_LABEL)?.parse().ok()?;
-    let is_off = SpecView(spec).replicas() == Some(0) || SpecView(spec).has_constraint(NO_NODE);
-    is_off.then_some(count)
-}
-
-pub fn is_stopped(spec: &Value) -> bool {
-    stopped_replicas(spec).is_some()
-}
-
-pub(crate) fn is_held_by_restore(spec: &Value) -> bool {
-    SpecView(spec).has_constraint(NOT_RESTORED)
-}
-
-/// `replicas` is the count that [`start`] restores. A stopped service keeps the count that it has stored.
-pub fn stop(spec: &mut Value, replicas: u64) {
-    if is_stopped(spec) {
-        return;
+impl Spec {
+    /// The earlier replica count of a stopped service. Plain Docker may have started the service, and left the label.
+    pub fn stopped_replicas(&self) -> Option<u64> {
+        let count = self.find_label(STOPPED_LABEL)?.parse().ok()?;
+        let is_off = self.replicas() == Some(0) || self.has_constraint(NO_NODE);
+        is_off.then_some(count)
     }
-    if SpecView(spec).replicas() != Some(0) {
-        // Plain Docker has started the service after a restore, and left the label.
-        SpecView::remove_label(spec, MISSING_DATA_LABEL);
-    }
-    SpecView::set_label(spec, STOPPED_LABEL, replicas.to_string());
-    // A Compose file may leave the count out.
-    if SpecView(spec).is_replicated() {
-        SpecView::set_replicas(spec, 0);
-        SpecView::remove_label(spec, TEMPORARY_REPLICAS);
-    } else {
-        let all: Value = SpecView(spec).constraints().chain([NO_NODE]).collect();
-        SpecView::set_constraints(spec, all);
-    }
-}
 
-/// Undoes [`stop`].
-pub fn start(spec: &mut Value) {
-    if let Some(count) = stopped_replicas(spec) {
-        if SpecView(spec).replicas().is_some() {
-            SpecView::set_replicas(spec, count);
+    pub fn is_stopped(&self) -> bool {
+        self.stopped_replicas().is_some()
+    }
+
+    pub(crate) fn is_held_by_restore(&self) -> bool {
+        self.has_constraint(NOT_RESTORED)
+    }
+
+    /// `replicas` is the count that [`start`] restores. A stopped service keeps the count that it has stored.
+    pub fn stop(&mut self, replicas: u64) {
+        if self.is_stopped() {
+            return;
         }
-        // Version 0.5.0 may have given a replicated service the constraint too.
-        if SpecView(spec).has_constraint(NO_NODE) {
-            let others = SpecView(spec).constraints().filter(|text| *text != NO_NODE);
-            let others: Value = others.collect();
-            SpecView::set_constraints(spec, others);
+        if self.replicas() != Some(0) {
+            // Plain Docker has started the service after a restore, and left the label.
+            self.remove_label(MISSING_DATA_LABEL);
+        }
+        self.set_label(STOPPED_LABEL, replicas.to_string());
+        // A Compose file may leave the count out.
+        if self.is_replicated() {
+            self.set_replicas(0);
+            self.remove_label(TEMPORARY_REPLICAS);
+        } else {
+            let all: Value = self.constraints().chain([NO_NODE]).collect();
+            self.set_constraints(all);
         }
     }
-    SpecView::remove_label(spec, STOPPED_LABEL);
-    SpecView::remove_label(spec, MISSING_DATA_LABEL);
+
+    /// Undoes [`stop`].
+    pub fn start(&mut self) {
+        if let Some(count) = self.stopped_replicas() {
+            if self.replicas().is_some() {
+                self.set_replicas(count);
+            }
+            // Version 0.5.0 may have given a replicated service the constraint too.
+            if self.has_constraint(NO_NODE) {
+                let others = self.constraints().filter(|text| *text != NO_NODE);
+                let others: Value = others.collect();
+                self.set_constraints(others);
+            }
+        }
+        self.remove_label(STOPPED_LABEL);
+        self.remove_label(MISSING_DATA_LABEL);
+    }
 }
 
 #[cfg(test)]
@@ -81,36 +83,30 @@ mod tests {
             json!({ "Global": {} }),
         ] {
             let placement = json!({ "Placement": { "Constraints": ["node.role == worker"] } });
-            let running = json!({ "Labels": {}, "Mode": mode, "TaskTemplate": placement });
+            let running = Spec(json!({ "Labels": {}, "Mode": mode, "TaskTemplate": placement }));
             let mut spec = running.clone();
-            stop(&mut spec, 3);
-            stop(&mut spec, 0);
-            assert_eq!(stopped_replicas(&spec), Some(3));
-            start(&mut spec);
+            spec.stop(3);
+            spec.stop(0);
+            assert_eq!(spec.stopped_replicas(), Some(3));
+            spec.start();
             assert_eq!(spec, running);
         }
     }
 
     #[test]
     fn a_replicated_service_without_a_count_gets_no_constraint() {
-        let mut spec = json!({ "Mode": { "Replicated": {} } });
-        stop(&mut spec, 1);
-        assert_eq!(
-            (
-                SpecView(&spec).replicas(),
-                SpecView(&spec).constraints().count()
-            ),
-            (Some(0), 0)
-        );
+        let mut spec = Spec(json!({ "Mode": { "Replicated": {} } }));
+        spec.stop(1);
+        assert_eq!((spec.replicas(), spec.constraints().count()), (Some(0), 0));
     }
 
     #[test]
     fn a_service_that_docker_has_scaled_up_is_not_stopped() {
-        let mut spec = json!({ "Mode": { "Replicated": { "Replicas": 3 } } });
-        stop(&mut spec, 3);
+        let mut spec = Spec(json!({ "Mode": { "Replicated": { "Replicas": 3 } } }));
+        spec.stop(3);
         spec["Mode"]["Replicated"]["Replicas"] = json!(1);
-        assert!(!is_stopped(&spec));
-        start(&mut spec);
-        assert_eq!(SpecView(&spec).replicas(), Some(1));
+        assert!(!spec.is_stopped());
+        spec.start();
+        assert_eq!(spec.replicas(), Some(1));
     }
 }

@@ -12,12 +12,10 @@ use swarmer_core::proxy::protocol::PORT;
 
 use super::stack_changes::{StackPlan, StackProblem};
 use crate::risks;
-use crate::spec::json::items;
-use crate::spec::node::NodeView;
 use crate::spec::pins::pinned_by;
-use crate::spec::placement::meets;
 use crate::spec::stack::Stack;
-use crate::spec::views::{ClusterView, PortView, SpecView};
+use crate::spec::views::{ClusterView, PortView};
+use crate::spec::{Node, Spec};
 
 const SSH_PORT: u16 = 22;
 const GOSSIP_PORT: u16 = 7946;
@@ -28,7 +26,7 @@ const NAMED_NODES: usize = 3;
 /// The ports that are in use on the cluster's nodes.
 pub struct UsedPorts<'a> {
     /// The Swarm's nodes, as Docker lists them.
-    pub nodes: &'a Value,
+    pub nodes: &'a [Node],
     /// The Swarm, as Docker inspects it.
     pub swarm: &'a Value,
     /// Each agent's address and ports. A port that is disabled is 0.
@@ -50,11 +48,11 @@ impl UsedPorts<'_> {
     pub fn conflicts(&self, stack: &Stack, plan: &StackPlan) -> Vec<StackProblem> {
         let mut problems = Vec::new();
         for (name, spec) in &stack.services {
-            let all = items(self.nodes);
+            let all = self.nodes.iter();
             let allowed = allowed_nodes(spec, self.nodes);
             let everywhere = self.listeners(all);
             let where_it_runs = self.listeners(allowed.into_iter());
-            for port in SpecView(spec).ports() {
+            for port in spec.ports() {
                 let listeners = if port.is_host_mode() {
                     &where_it_runs
                 } else {
@@ -75,22 +73,22 @@ impl UsedPorts<'_> {
     }
 
     /// The listeners on these nodes, each with its node's host name.
-    fn listeners<'n>(&self, nodes: impl Iterator<Item = &'n Value>) -> Vec<(&'n str, Listener)> {
+    fn listeners<'n>(&self, nodes: impl Iterator<Item = &'n Node>) -> Vec<(&'n str, Listener)> {
         let on_each = nodes.flat_map(|node| {
-            let name = NodeView(node).hostname();
+            let name = node.hostname();
             let listeners = self.listeners_on(node).into_iter();
             listeners.map(move |listener| (name, listener))
         });
         on_each.collect()
     }
 
-    fn listeners_on(&self, node: &Value) -> Vec<Listener> {
+    fn listeners_on(&self, node: &Node) -> Vec<Listener> {
         const TCP: &[&str] = &["tcp"];
         const BOTH: &[&str] = &["tcp", "udp"];
-        let manager: Option<SocketAddr> = NodeView(node).manager_address().parse().ok();
+        let manager: Option<SocketAddr> = node.manager_address().parse().ok();
         // Docker may list a manager's own address as 0.0.0.0.
         let address = manager.map_or_else(
-            || NodeView(node).address().to_owned(),
+            || node.address().to_owned(),
             |manager| manager.ip().to_string(),
         );
         let agent = self.agents.iter().find(|(known, _)| *known == address);
@@ -129,15 +127,16 @@ impl UsedPorts<'_> {
 }
 
 /// The nodes that meet the service's placement constraints, whether or not they are available now.
-pub fn allowed_nodes<'n>(spec: &Value, nodes: &'n Value) -> Vec<&'n Value> {
-    let constraints = SpecView(spec).constraints();
+pub fn allowed_nodes<'n>(spec: &Spec, nodes: &'n [Node]) -> Vec<&'n Node> {
+    let constraints = spec.constraints();
     // A volume that is not pinned yet may be placed on any node.
     let is_decided = |constraint: &&str| {
-        pinned_by(constraint).is_none() || items(nodes).any(|node| meets(node, constraint))
+        pinned_by(constraint).is_none() || nodes.iter().any(|node| node.meets(constraint))
     };
     let constraints: Vec<&str> = constraints.filter(is_decided).collect();
-    let allowed =
-        items(nodes).filter(|node| constraints.iter().all(|constraint| meets(node, constraint)));
+    let allowed = nodes
+        .iter()
+        .filter(|node| constraints.iter().all(|constraint| node.meets(constraint)));
     allowed.collect()
 }
 

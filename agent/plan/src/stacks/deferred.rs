@@ -4,16 +4,17 @@
 use serde_json::Value;
 
 use super::stack_changes::{ServiceChanges, StackProblem};
+use crate::spec::Spec;
 use crate::spec::json::{container_spec, items, items_mut, string};
 use crate::spec::labels::SHARED_LABEL;
 use crate::spec::stack::PORT_CHECK;
-use crate::spec::views::{ContainerSpecView, MountView, SpecView};
+use crate::spec::views::{ContainerSpecView, MountView};
 
 /// The lists of words whose quotes version 0.3.0 did not compare.
 const COMMANDS: [&str; 3] = ["/Command", "/Args", "/Healthcheck/Test"];
 
 /// Returns `wanted` with the `present` value of each such setting.
-pub fn without_new_settings(present: &Value, wanted: &Value) -> Value {
+pub fn without_new_settings(present: &Spec, wanted: &Spec) -> Spec {
     let mut spec = wanted.clone();
     let old = container_spec(present);
     let new = &mut spec["TaskTemplate"]["ContainerSpec"];
@@ -44,8 +45,8 @@ pub fn without_new_settings(present: &Value, wanted: &Value) -> Value {
 
 /// Keeps a deployed key readable for all users of its container, unless the service names its user. Many images start
 /// as root and then switch to a user who could no longer read it. Returns a warning if a mode was kept.
-pub fn keep_keys_readable(present: &Value, wanted: &mut Value) -> Option<StackProblem> {
-    let name = SpecView(wanted).name().to_owned();
+pub fn keep_keys_readable(present: &Spec, wanted: &mut Spec) -> Option<StackProblem> {
+    let name = wanted.name().to_owned();
     let new = wanted
         .pointer_mut("/TaskTemplate/ContainerSpec")
         .filter(|new| ContainerSpecView(new).user().is_empty())?;
@@ -86,9 +87,9 @@ fn keep_file_modes(old: &Value, new: &mut Value, is_meant: impl Fn(&Value) -> bo
 }
 
 /// Leaves out what `swarmer up` adds to a web server's backend, so that its new container can start first.
-fn leave_out_backend_settings(present: &Value, spec: &mut Value) {
+fn leave_out_backend_settings(present: &Spec, spec: &mut Spec) {
     let old = container_spec(present);
-    let starts_first = SpecView(spec).starts_first();
+    let starts_first = spec.starts_first();
     let new = &mut spec["TaskTemplate"]["ContainerSpec"];
     let is_added = ContainerSpecView(new)
         .health_test()
@@ -108,7 +109,7 @@ fn leave_out_backend_settings(present: &Value, spec: &mut Value) {
         }
     }
     if has_exclusive_data {
-        SpecView::set_update_order(spec, present["UpdateConfig"]["Order"].clone());
+        spec.set_update_order(present["UpdateConfig"]["Order"].clone());
     }
 }
 
@@ -142,8 +143,8 @@ mod tests {
     use super::*;
     use crate::stacks::stack_changes::service_changes;
 
-    fn spec(container: &Value) -> Value {
-        json!({ "TaskTemplate": { "ContainerSpec": container } })
+    fn spec(container: &Value) -> Spec {
+        Spec(json!({ "TaskTemplate": { "ContainerSpec": container } }))
     }
 
     fn key(name: &str, mode: u32) -> Value {

@@ -13,7 +13,6 @@ use crate::spec::job_labels;
 pub use crate::spec::mask::HIDDEN;
 use crate::spec::mask::mask_passwords;
 use crate::spec::stack::{KeyPath, Stack};
-use crate::spec::views::SpecView;
 
 /// How a plan shows a variable without a value, and one with an empty value.
 const NO_VALUE: [&str; 2] = ["(none)", "\"\""];
@@ -200,7 +199,7 @@ impl<'s> Source<'s> {
         let images = self.values.iter().filter(|value| value.key == ["image"]);
         let images = images.filter_map(|value| value.to.as_deref());
         let specs = self.stack.iter().flat_map(|stack| stack.services.values());
-        let hosts = specs.filter_map(|spec| SpecView(spec).find_label("swarmer.host"));
+        let hosts = specs.filter_map(|spec| spec.find_label("swarmer.host"));
         let mut urls = hosts
             .flat_map(|hosts| hosts.split([' ', ',']))
             .map(|place| format!("https://{place}/"));

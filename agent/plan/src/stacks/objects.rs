@@ -14,7 +14,8 @@ use crate::spec::labels::STACK_LABEL;
 use crate::spec::one_off::is_run;
 use crate::spec::pins::ServiceVolumes;
 use crate::spec::stack::Stack;
-use crate::spec::views::{MountView, NetworkView, ServiceView, SpecView, spec_of};
+use crate::spec::views::{MountView, NetworkView};
+use crate::spec::{Service, Spec};
 
 /// Decides whether a setting that cannot be applied refuses the deploy, or only causes a warning.
 #[derive(Clone, Copy)]
@@ -64,7 +65,7 @@ fn network_differences(present: &Value, wanted: &Value) -> Vec<String> {
 pub struct Networks<'n> {
     pub stack: &'n Stack,
     pub present: &'n [Value],
-    pub services: &'n [Value],
+    pub services: &'n [Service],
 }
 
 impl<'n> Networks<'n> {
@@ -75,10 +76,10 @@ impl<'n> Networks<'n> {
         self.present.iter().filter_map(move |network| {
             let name = NetworkView(network).name();
             let keys = network_differences(network, stack.networks.get(name)?);
-            let specs = services.iter().map(|service| ServiceView(service).spec());
+            let specs = services.iter().map(|service| service.spec());
             let users =
                 specs.filter(|spec| spec.networks().any(|network| network.target() == name));
-            let users = users.map(SpecView::name).collect();
+            let users = users.map(Spec::name).collect();
             (!keys.is_empty()).then_some((network, keys, users))
         })
     }
@@ -138,23 +139,22 @@ pub struct PresentVolume<'v> {
 
 /// The mounts of the volumes that a stack declares, each with its service.
 pub fn declared_mounts(stack: &Stack) -> impl Iterator<Item = (&str, MountView<'_>)> {
-    let mounts = stack.services.iter().flat_map(|(name, spec)| {
-        SpecView(spec)
-            .mounts()
-            .map(move |mount| (name.as_str(), mount))
-    });
+    let mounts = stack
+        .services
+        .iter()
+        .flat_map(|(name, spec)| spec.mounts().map(move |mount| (name.as_str(), mount)));
     mounts.filter(|(_, mount)| mount.has_label(STACK_LABEL))
 }
 
 /// The external volumes that the stack begins to mount. `present` has the specifications of its services in the Swarm.
 pub fn new_external_volumes<'s>(
     stack: &'s Stack,
-    present: &BTreeMap<String, Value>,
+    present: &BTreeMap<String, Spec>,
 ) -> BTreeSet<&'s str> {
-    let mounts = (stack.services.values()).flat_map(|spec| SpecView(spec).mounts());
+    let mounts = (stack.services.values()).flat_map(|spec| spec.mounts());
     let external = mounts.filter(|mount| mount.kind() == "volume" && !mount.has_label(STACK_LABEL));
     let is_mounted = |name: &str| {
-        let mut mounts = present.values().flat_map(|spec| SpecView(spec).mounts());
+        let mut mounts = present.values().flat_map(|spec| spec.mounts());
         mounts.any(|mount| mount.source() == name)
     };
     // Swarm expands a template for each task.
@@ -208,10 +208,10 @@ pub fn volume_problems(
 }
 
 /// Finds the local volumes to which a service of this stack would begin to write beside a service of another one.
-pub fn other_writers(stack: &Stack, services: &[Value]) -> Vec<StackProblem> {
-    let specs = services.iter().map(spec_of);
+pub fn other_writers(stack: &Stack, services: &[Service]) -> Vec<StackProblem> {
+    let specs = services.iter().map(Service::spec);
     let present: Vec<_> = specs
-        .map(|spec| ServiceVolumes::of(SpecView(spec).name(), spec))
+        .map(|spec| ServiceVolumes::of(spec.name(), spec))
         .collect();
     let (own, others): (Vec<_>, Vec<_>) = present
         .iter()

@@ -5,22 +5,19 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use serde_json::Value;
 use swarmer_core::model::list;
 
 use crate::risks::VOLUME_ABANDONED;
-use crate::spec::job_labels::is_template;
-use crate::spec::one_off::{is_never_restarted, is_one_shot};
-use crate::spec::pins::data_mounts;
+use crate::spec::Spec;
 use crate::spec::stack::Stack;
-use crate::spec::stopped::{MISSING_DATA_LABEL, start, stop, stopped_replicas};
-use crate::spec::views::{MountView, SpecView};
+use crate::spec::stopped::MISSING_DATA_LABEL;
+use crate::spec::views::MountView;
 use crate::stacks::stack_changes::{Act, StackProblem, service_changes};
 
 /// The services that end by themselves, and whose effects a rollback neither undoes nor repeats.
 pub fn jobs(stack: &Stack) -> BTreeSet<String> {
-    let is_job = |(name, spec): &(&String, &Value)| {
-        SpecView(spec).is_job() || is_one_shot(spec) || stack.is_awaited(name)
+    let is_job = |(name, spec): &(&String, &Spec)| {
+        spec.is_job() || spec.is_one_shot() || stack.is_awaited(name)
     };
     let jobs = stack.services.iter().filter(is_job);
     jobs.map(|(name, _)| name.clone()).collect()
@@ -28,7 +25,7 @@ pub fn jobs(stack: &Stack) -> BTreeSet<String> {
 
 /// Whether deploying one definition of a stack after the other would change nothing.
 pub fn is_same_version(one: &Stack, other: &Stack) -> bool {
-    let is_kept = |(name, spec): (&String, &Value)| {
+    let is_kept = |(name, spec): (&String, &Spec)| {
         service_changes(name, one.services.get(name), spec).act == Act::Keep
     };
     one.services.len() == other.services.len()
@@ -37,8 +34,8 @@ pub fn is_same_version(one: &Stack, other: &Stack) -> bool {
 }
 
 /// The named volumes that a service keeps data in.
-pub fn volumes(spec: &Value) -> impl Iterator<Item = &str> {
-    let volumes = SpecView(spec).mounts().filter(|mount| mount.is_volume());
+pub fn volumes(spec: &Spec) -> impl Iterator<Item = &str> {
+    let volumes = spec.mounts().filter(|mount| mount.is_volume());
     volumes
         .map(MountView::source)
         .filter(|name| !name.is_empty())
@@ -53,10 +50,10 @@ pub fn irreversible(stack: &Stack, written: &[&str]) -> Vec<String> {
     let jobs = jobs(stack);
     for (name, spec) in written {
         // Even a service that looks like a server may do its work only once.
-        if jobs.contains(name) || is_never_restarted(spec) {
+        if jobs.contains(name) || spec.is_never_restarted() {
             irreversible.insert(format!("the effects of job {name}"));
         }
-        if !is_template(spec) {
+        if !spec.is_job_template() {
             irreversible.extend(volumes(spec).map(|volume| format!("the data in {volume}")));
         }
     }
@@ -65,9 +62,9 @@ pub fn irreversible(stack: &Stack, written: &[&str]) -> Vec<String> {
 
 /// The risk that a rollback exchanges the data in use for older data: in one service, or by replacing a service
 /// with another. `present`: the specifications that ran last, by name.
-pub fn abandoned_data(target: &Stack, present: &BTreeMap<String, Value>) -> Option<StackProblem> {
-    fn data(spec: Option<&Value>) -> BTreeSet<&str> {
-        let mounts = spec.into_iter().flat_map(data_mounts);
+pub fn abandoned_data(target: &Stack, present: &BTreeMap<String, Spec>) -> Option<StackProblem> {
+    fn data(spec: Option<&Spec>) -> BTreeSet<&str> {
+        let mounts = spec.into_iter().flat_map(Spec::data_mounts);
         mounts.map(MountView::source).collect()
     }
     let mut exchanges = Vec::new();
@@ -100,7 +97,7 @@ pub fn abandoned_data(target: &Stack, present: &BTreeMap<String, Value>) -> Opti
 /// `skipped`: the jobs that do not run again. `rescaled`: the services that get their earlier replica count back.
 pub fn as_today(
     stack: &mut Stack,
-    present: &BTreeMap<String, Value>,
+    present: &BTreeMap<String, Spec>,
     skipped: &BTreeSet<String>,
     rescaled: &BTreeSet<String>,
 ) -> Vec<String> {
@@ -121,28 +118,24 @@ pub fn as_today(
     let mut data = BTreeSet::new();
     for (name, spec) in &mut stack.services {
         data.extend(volumes(spec).map(str::to_owned));
-        let count = |spec: &Value| {
-            SpecView(spec)
-                .replicas_or_one()
-                .filter(|_| !is_template(spec))
-        };
+        let count = |spec: &Spec| spec.replicas_or_one().filter(|_| !spec.is_job_template());
         let Some(today) = present.get(name).filter(|_| !rescaled.contains(name)) else {
             continue;
         };
-        if let Some(replicas) = stopped_replicas(today) {
-            stop(spec, replicas);
+        if let Some(replicas) = today.stopped_replicas() {
+            spec.stop(replicas);
             notes.push(format!("{name} stays stopped"));
         } else {
             // The earlier deploy may have been made while the service was stopped.
-            start(spec);
+            spec.start();
         }
-        if let Some(reasons) = SpecView(today).labels().get(MISSING_DATA_LABEL) {
-            SpecView::set_label(spec, MISSING_DATA_LABEL, reasons.clone());
+        if let Some(reasons) = today.labels().get(MISSING_DATA_LABEL) {
+            spec.set_label(MISSING_DATA_LABEL, reasons.clone());
         }
         if let (Some(then), Some(now)) = (count(spec), count(today))
             && then != now
         {
-            SpecView::set_replicas(spec, now);
+            spec.set_replicas(now);
             notes.push(format!(
                 "{name} keeps its current {now} replicas; the earlier deploy had {then}"
             ));
@@ -160,14 +153,14 @@ pub fn as_today(
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
+    use serde_json::{Value, json};
 
     use super::*;
 
     #[test]
     fn a_service_whose_file_has_no_replica_count_keeps_its_present_count() {
         let with = |count: Value| {
-            let spec = json!({ "Mode": { "Replicated": { "Replicas": count } } });
+            let spec = Spec(json!({ "Mode": { "Replicated": { "Replicas": count } } }));
             BTreeMap::from([("web".to_owned(), spec)])
         };
         for count in [0, 3] {
@@ -183,11 +176,12 @@ mod tests {
 
     #[test]
     fn only_an_exchange_of_data_is_a_risk() {
-        let services = |text: &str| -> BTreeMap<String, Value> {
+        let services = |text: &str| -> BTreeMap<String, Spec> {
             let pairs = text.split(' ').filter_map(|pair| pair.split_once('='));
             let specs = pairs.map(|(name, volume)| {
                 let mounts = json!([{ "Type": "volume", "Source": volume }]);
-                let spec = json!({ "TaskTemplate": { "ContainerSpec": { "Mounts": mounts } } });
+                let spec =
+                    Spec(json!({ "TaskTemplate": { "ContainerSpec": { "Mounts": mounts } } }));
                 (name.to_owned(), spec)
             });
             specs.collect()
@@ -214,12 +208,16 @@ mod tests {
     fn jobs_replicas_and_data_stay_as_they_are_today() {
         let service = |image: &str, replicas: u64| {
             let mounts = json!([{ "Type": "volume", "Source": "shop_db", "Target": "/d" }]);
-            json!({
+            Spec(json!({
                 "TaskTemplate": { "ContainerSpec": { "Image": image, "Mounts": mounts } },
                 "Mode": { "Replicated": { "Replicas": replicas } },
-            })
+            }))
         };
-        let job = |image: &str| json!({ "TaskTemplate": { "ContainerSpec": { "Image": image } }, "Mode": { "ReplicatedJob": {} } });
+        let job = |image: &str| {
+            Spec(
+                json!({ "TaskTemplate": { "ContainerSpec": { "Image": image } }, "Mode": { "ReplicatedJob": {} } }),
+            )
+        };
         let then = Stack {
             services: [
                 ("shop_web".to_owned(), service("web:1", 2)),

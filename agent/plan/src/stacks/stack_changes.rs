@@ -10,10 +10,9 @@ use std::time::Duration;
 
 use facts::{Fact, facts};
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
 
+use crate::spec::Spec;
 use crate::spec::json::string;
-use crate::spec::views::SpecView;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StackPlan {
@@ -242,14 +241,14 @@ pub fn name_in_file<'n>(full: &'n str, stack: &str) -> Option<&'n str> {
 }
 
 /// Whether a service would get another mode. Docker can only remove such a service and create it again.
-pub fn changes_mode(present: &Value, wanted: &Value) -> bool {
+pub fn changes_mode(present: &Spec, wanted: &Spec) -> bool {
     let modes = ["Global", "ReplicatedJob", "GlobalJob"];
-    let has = |spec: &Value| modes.map(|mode| !SpecView(spec).mode()[mode].is_null());
+    let has = |spec: &Spec| modes.map(|mode| !spec.mode()[mode].is_null());
     has(present) != has(wanted)
 }
 
 /// `present` has the names of networks, not their ids. `None`: there is no such service yet.
-pub fn service_changes(name: &str, present: Option<&Value>, wanted: &Value) -> ServiceChanges {
+pub fn service_changes(name: &str, present: Option<&Spec>, wanted: &Spec) -> ServiceChanges {
     let mut new = facts(wanted);
     if present.is_some_and(has_lost_start_interval) {
         new.retain(|key, _| *key != ["healthcheck", "start_interval"]);
@@ -278,8 +277,8 @@ pub fn service_changes(name: &str, present: Option<&Value>, wanted: &Value) -> S
 /// Whether the engine has dropped the service's start interval, as engines before Docker 25 do. `swarmer up` gives
 /// every service a start period of at least 30 minutes, and always a start interval with it. Without this check, each
 /// deploy on such an engine would plan to replace all tasks.
-fn has_lost_start_interval(spec: &Value) -> bool {
-    let check = SpecView(spec).container().health_check();
+fn has_lost_start_interval(spec: &Spec) -> bool {
+    let check = spec.container().health_check();
     let period = Duration::from_nanos(check["StartPeriod"].as_u64().unwrap_or(0));
     period >= Duration::from_mins(30) && check["StartInterval"].is_null()
 }
@@ -349,8 +348,7 @@ fn images<'f>(old: Option<&'f Fact>, new: Option<&'f Fact>) -> (Option<String>, 
 }
 
 /// Describes how often a job runs. Returns `None` for a service that is not a job.
-fn how_a_job_runs(act: Act, wanted: &Value) -> Option<String> {
-    let wanted = SpecView(wanted);
+fn how_a_job_runs(act: Act, wanted: &Spec) -> Option<String> {
     if !wanted.is_job() {
         return None;
     }
@@ -382,8 +380,8 @@ fn changes_only_placement(changes: &[Change]) -> bool {
     relevant.all(|change| is_below(change, &["placement"]))
 }
 
-fn how(act: Act, changes: &[Change], present: Option<&Value>, wanted: &Value) -> String {
-    let count = |spec: &Value| SpecView(spec).replicas_or_one();
+fn how(act: Act, changes: &[Change], present: Option<&Spec>, wanted: &Spec) -> String {
+    let count = |spec: &Spec| spec.replicas_or_one();
     let new = count(wanted);
     if let Some(job) = how_a_job_runs(act, wanted) {
         return if act == Act::Keep { String::new() } else { job };
@@ -399,12 +397,12 @@ fn how(act: Act, changes: &[Change], present: Option<&Value>, wanted: &Value) ->
     let stays = old.zip(new).map(|(old, new)| old.min(new));
     let mut parts = Vec::new();
     if replaces_tasks(changes) && stays != Some(0) {
-        let parallelism = match SpecView(wanted).update_parallelism() {
+        let parallelism = match wanted.update_parallelism() {
             Some(0) => "all at once".to_owned(),
             Some(several @ 2..) => format!("{several} at a time"),
             _ => "one at a time".to_owned(),
         };
-        let order = match SpecView(wanted).update_order() {
+        let order = match wanted.update_order() {
             "start-first" => "the new one starts first",
             _ => "the old one stops first",
         };

@@ -4,6 +4,7 @@ use swarmer_core::model::{LeaseEvent, Member, NodeId, Op, RemovalReason, Role};
 use swarmer_core::state::test_harness::{TestState, join, member};
 
 use crate::membership::returning::{AbsentNodes, Readmission, is_awaited};
+use crate::spec::Node;
 use crate::volumes::{Owner, VOLUMES, Volume, Volumes};
 
 const fn id(number: u128) -> NodeId {
@@ -113,9 +114,9 @@ fn t14_only_a_node_that_timed_out_and_was_neither_barred_nor_replaced_may_join_a
 fn labels_follow_a_node_that_returns_but_not_its_replacement() {
     use crate::swarm::node_settings::{NODE_SETTINGS, Step, is_urgent, steps};
     use crate::swarm::{NODES, NodeEntry, Nodes};
-    let listed = [
+    let listed = [Node(
         serde_json::json!({ "ID": "n", "Spec": { "Labels": { "gpu": "yes", "volume.db": "here" } } }),
-    ];
+    )];
     let entry = NodeEntry {
         swarm: "n".into(),
         name: "n3".into(),
@@ -184,7 +185,9 @@ fn a_cancelled_leave_is_reported_until_the_node_is_activated() {
         (3, LeaseEvent::Held, "drain", false),
     ] {
         test.lease(3, boot, event);
-        let listed = [serde_json::json!({ "ID": "n", "Spec": { "Availability": availability } })];
+        let listed = [Node(
+            serde_json::json!({ "ID": "n", "Spec": { "Availability": availability } }),
+        )];
         if let Some(Step::Save(node, settings)) = steps(&test.state, &listed).unwrap().pop() {
             let record = NODE_SETTINGS.named(&node.to_string());
             test.does(record.put(Some(&settings), None).unwrap());

@@ -6,14 +6,14 @@
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
 use swarmer_core::model::{MemberStatus, NodeId};
 use swarmer_core::state::{Record, RecordError, State};
 
 use super::records::NODES;
 use crate::membership::returning::ABSENT;
+use crate::spec::Node;
 use crate::spec::json::string;
-use crate::spec::node::{NodeView, find_node};
+use crate::spec::node::find_node;
 use crate::spec::pins::label;
 
 /// By the ID of the member.
@@ -70,7 +70,7 @@ pub fn is_urgent(state: &State) -> bool {
 }
 
 /// `listed` has the Swarm's nodes as Docker lists them.
-pub fn steps(state: &State, listed: &[Value]) -> Result<Vec<Step>, RecordError> {
+pub fn steps(state: &State, listed: &[Node]) -> Result<Vec<Step>, RecordError> {
     let recorded = NODES.read_or_default(state)?.0.nodes;
     let absent = ABSENT.read_or_default(state)?.0;
     let swarm_node = |id: NodeId| find_node(listed, &recorded.get(&id)?.swarm);
@@ -79,15 +79,15 @@ pub fn steps(state: &State, listed: &[Value]) -> Result<Vec<Step>, RecordError> 
         let Some(node) = swarm_node(member.id) else {
             continue;
         };
-        let labels = NodeView(node).labels().as_object().into_iter().flatten();
+        let labels = node.labels().as_object().into_iter().flatten();
         let labels = labels.filter(|(key, _)| !key.starts_with(&label("")));
         let saved = NODE_SETTINGS.named(&member.id.to_string()).read(state)?.0;
         let before = saved.clone().unwrap_or_default();
         let is_leaving = member.status == MemberStatus::Leaving;
-        let is_drained = NodeView(node).is_drained();
+        let is_drained = node.is_drained();
         let settings = NodeSettings {
             name: member.name.to_string(),
-            node: NodeView(node).id().to_owned(),
+            node: node.id().to_owned(),
             labels: labels
                 .map(|(key, value)| (key.clone(), string(value).to_owned()))
                 .collect(),
@@ -120,12 +120,10 @@ pub fn steps(state: &State, listed: &[Value]) -> Result<Vec<Step>, RecordError> 
             // A member that has stayed gets a new Swarm node too if its Swarm certificate has expired.
             Some(member) if member.id == id || settings.is_returning => match swarm_node(member.id)
             {
-                Some(node) if NodeView(node).id() != settings.node => {
-                    Some(Step::Apply(id, NodeView(node).id().to_owned(), settings))
+                Some(node) if node.id() != settings.node => {
+                    Some(Step::Apply(id, node.id().to_owned(), settings))
                 }
-                Some(node) if member.id != id && NodeView(node).is_ready() => {
-                    Some(Step::Delete(id))
-                }
+                Some(node) if member.id != id && node.is_ready() => Some(Step::Delete(id)),
                 _ => None,
             },
             None if may_return => None,

@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
 use swarmer_core::config::Secret;
 use swarmer_core::model::{Member, NodeId};
 
 use super::failover::FailoverView;
+use crate::spec::Node;
 use crate::spec::host_data::HostData;
 pub use crate::spec::node::Availability;
 use crate::spec::swarm::SwarmService;
@@ -85,7 +85,7 @@ pub struct SwarmNode {
     /// that are paused.
     pub outdated_tasks: usize,
     /// The node as Docker lists it, for placement constraints.
-    pub inspect: Value,
+    pub inspect: Node,
     /// The managers do not know its host name: its join is not complete, and may never be.
     pub nameless: bool,
 }

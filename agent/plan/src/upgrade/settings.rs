@@ -7,8 +7,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use swarmer_core::state::Record;
 
-use crate::spec::json::items;
-use crate::spec::views::{SpecView, spec_of};
+use crate::spec::Service;
 
 pub const SETTINGS: Record<Settings> = Record::new("upgrade/settings");
 /// The record may have so many bytes: more than a thousand services.
@@ -45,16 +44,16 @@ struct Compact {
 
 impl Settings {
     /// `services`: Docker's own list.
-    pub fn of(services: &Value, begun: u64) -> Self {
+    pub fn of(services: &[Service], begun: u64) -> Self {
         let mut settings = Self {
             begun,
             ..Self::default()
         };
-        for service in items(services) {
-            let spec = spec_of(service);
+        for service in services {
+            let spec = service.spec();
             let mut fields = BTreeSet::new();
             collect(spec, "", &mut fields);
-            let name = SpecView(spec).name().to_owned();
+            let name = spec.name().to_owned();
             settings.services.insert(name, fields);
         }
         settings
@@ -187,7 +186,10 @@ mod tests {
             "Mode": { "Replicated": { "Replicas": 1 } },
         });
         change(&mut spec);
-        Settings::of(&json!([{ "Version": { "Index": 7 }, "Spec": spec }]), 5)
+        Settings::of(
+            &vec![Service(json!({ "Version": { "Index": 7 }, "Spec": spec }))],
+            5,
+        )
     }
 
     #[test]
@@ -266,7 +268,7 @@ mod tests {
         };
         let before = web(drop_health).and(web(|_| {}));
         assert_eq!(before.lost(&web(drop_health))["web"].len(), 2);
-        let removed = Settings::of(&json!([]), 6).and(web(|_| {}));
+        let removed = Settings::of(&[], 6).and(web(|_| {}));
         assert_eq!(removed.lost(&web(drop_health)), BTreeMap::new());
     }
 
@@ -278,10 +280,12 @@ mod tests {
         assert_eq!(SETTINGS.decode(&record).unwrap(), web(|_| {}));
         let service = |number: u32| {
             let name = format!("{number:04}-{}", "x".repeat(200));
-            json!({ "Spec": { "Name": name, "Mode": { "Global": {} }, "Labels": { "a": "" } } })
+            Service(
+                json!({ "Spec": { "Name": name, "Mode": { "Global": {} }, "Labels": { "a": "" } } }),
+            )
         };
-        let many: Vec<Value> = (0..3000).map(service).collect();
-        let all = Settings::of(&json!(many), 5);
+        let many: Vec<Service> = (0..3000).map(service).collect();
+        let all = Settings::of(&many, 5);
         let kept = all.clone().bounded();
         assert!(SETTINGS.encode(&kept).unwrap().len() <= MOST);
         assert!(kept.left_out > 0 && kept.services.len() + kept.left_out == 3000);

@@ -1,28 +1,25 @@
 //! Which services can get new tasks after a roll, so that these spread over all nodes again. The Swarm itself
 //! never moves a task that runs.
 
-use serde_json::Value;
-
-use crate::spec::json::items;
-use crate::spec::views::{ServiceView, SpecView};
+use crate::spec::{Service, Spec};
 
 /// The names of those that may, of Docker's own list: replicated ones that keep nothing on their node, and of
 /// which an instance runs all the time.
-pub fn may_spread(services: &Value) -> Vec<String> {
-    let specs = items(services).map(|service| ServiceView(service).spec());
+pub fn may_spread(services: &[Service]) -> Vec<String> {
+    let specs = services.iter().map(|service| service.spec());
     let specs = specs.filter(|spec| !keeps_data(*spec) && stays_up(*spec));
     let mut names: Vec<String> = specs.map(|spec| spec.name().to_owned()).collect();
     names.sort();
     names
 }
 
-fn keeps_data(spec: SpecView) -> bool {
+fn keeps_data(spec: &Spec) -> bool {
     spec.mounts().any(|mount| mount.kind() != "tmpfs")
 }
 
 /// Whether an update leaves an instance running. Docker replaces one at a time unless it is told otherwise; 0
 /// means all at once.
-fn stays_up(spec: SpecView) -> bool {
+fn stays_up(spec: &Spec) -> bool {
     let replicas = spec.replicas().unwrap_or(0);
     let at_once = spec.update_parallelism().unwrap_or(1);
     replicas > 0 && (spec.starts_first() || (at_once > 0 && at_once < replicas))
@@ -30,7 +27,7 @@ fn stays_up(spec: SpecView) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
+    use serde_json::{Value, json};
 
     use super::*;
 
@@ -64,7 +61,7 @@ mod tests {
             ("all at once", with(3, json!({ "Parallelism": 0 })), false),
             ("two of three", with(3, json!({ "Parallelism": 2 })), true),
         ] {
-            let found = may_spread(&json!([{ "Spec": spec }]));
+            let found = may_spread(&vec![Service(json!({ "Spec": spec }))]);
             assert_eq!(!found.is_empty(), may, "{case}");
         }
     }

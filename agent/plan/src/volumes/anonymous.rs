@@ -7,11 +7,11 @@ use swarmer_core::paths::normalized;
 
 use super::holdings::ImmovableMount;
 use crate::risks::{ANONYMOUS_DATA_LOST, DATA_PER_REPLICA, Risk};
-use crate::spec::host_data::is_marked;
+use crate::spec::Spec;
 use crate::spec::labels::{CACHE_LABEL, STACK_LABEL};
 use crate::spec::pins::ServiceVolumes;
 use crate::spec::stack::Stack;
-use crate::spec::views::{MountView, SpecView};
+use crate::spec::views::MountView;
 use crate::stacks::stack_changes::{Act, StackPlan, StackProblem, name_in_file};
 
 /// The paths of each image's `VOLUME` instructions, by the image's name in a service's specification.
@@ -24,21 +24,20 @@ pub fn declared_volumes(config: &Value) -> BTreeSet<String> {
 }
 
 /// The services whose anonymous volumes matter. A job's are only scratch space.
-fn long_running(stack: &Stack) -> impl Iterator<Item = (&String, &Value)> {
+fn long_running(stack: &Stack) -> impl Iterator<Item = (&String, &Spec)> {
     let services = stack.services.iter();
-    services.filter(|(name, spec)| {
-        !ServiceVolumes::of(name, spec).is_job && !crate::spec::job_labels::is_template(spec)
-    })
+    services
+        .filter(|(name, spec)| !ServiceVolumes::of(name, spec).is_job && !spec.is_job_template())
 }
 
 /// The images whose `VOLUME` paths [`anonymous_volume_problems`] needs.
 pub fn images_to_inspect(stack: &Stack) -> BTreeSet<String> {
-    let images = long_running(stack).map(|(_, spec)| SpecView(spec).image().to_owned());
+    let images = long_running(stack).map(|(_, spec)| spec.image().to_owned());
     images.collect()
 }
 
-fn mount_at<'s>(spec: &'s Value, path: &str) -> Option<MountView<'s>> {
-    let mut mounts = SpecView(spec).mounts();
+fn mount_at<'s>(spec: &'s Spec, path: &str) -> Option<MountView<'s>> {
+    let mut mounts = spec.mounts();
     mounts.find(|mount| normalized(mount.target()) == path)
 }
 
@@ -51,15 +50,15 @@ fn is_anonymous(mount: MountView) -> bool {
 
 /// Whether a `VOLUME` at this path would be an anonymous volume with data. Only a mount at exactly the same path
 /// replaces a `VOLUME`. One above or below it does not.
-fn is_unnamed(spec: &Value, path: &str) -> bool {
-    mount_at(spec, path).is_none_or(is_anonymous) && !is_marked(spec, path, CACHE_LABEL)
+fn is_unnamed(spec: &Spec, path: &str) -> bool {
+    mount_at(spec, path).is_none_or(is_anonymous) && !spec.is_marked(path, CACHE_LABEL)
 }
 
 /// The paths at which a service gets anonymous volumes. An image that is not in `images` counts as having no `VOLUME`.
-fn anonymous_paths(spec: &Value, images: &ImageVolumes) -> BTreeSet<String> {
-    let in_file = SpecView(spec).mounts().filter(|mount| is_anonymous(*mount));
+fn anonymous_paths(spec: &Spec, images: &ImageVolumes) -> BTreeSet<String> {
+    let in_file = spec.mounts().filter(|mount| is_anonymous(*mount));
     let in_file = in_file.map(|mount| normalized(mount.target()));
-    let declared = images.get(SpecView(spec).image()).into_iter().flatten();
+    let declared = images.get(spec.image()).into_iter().flatten();
     let paths = in_file.chain(declared.cloned());
     paths.filter(|path| is_unnamed(spec, path)).collect()
 }
@@ -78,9 +77,9 @@ fn gets_new_tasks(plan: &StackPlan, name: &str) -> bool {
 }
 
 /// Appends a mount, and removes another one at its path.
-fn set_mount(spec: &mut Value, mount: Value) {
+fn set_mount(spec: &mut Spec, mount: Value) {
     let path = normalized(MountView(&mount).target());
-    let others = SpecView(spec).mounts();
+    let others = spec.mounts();
     let others = others.filter(|other| normalized(other.target()) != path);
     let mounts: Vec<Value> = others.map(|other| other.0.clone()).chain([mount]).collect();
     spec["TaskTemplate"]["ContainerSpec"]["Mounts"] = mounts.into();
@@ -99,10 +98,10 @@ impl GeneratedVolumes {
 
     /// Keeps the volumes that earlier deploys have generated, even if the image cannot be inspected now.
     /// `present`: the specifications of the stack's services in the Swarm.
-    pub fn keep(&self, stack: &mut Stack, present: &BTreeMap<String, Value>) {
+    pub fn keep(&self, stack: &mut Stack, present: &BTreeMap<String, Spec>) {
         for (name, spec) in &mut stack.services {
             let before = present.get(name).into_iter();
-            for mount in before.flat_map(|spec| SpecView(spec).mounts()) {
+            for mount in before.flat_map(|spec| spec.mounts()) {
                 let path = normalized(mount.target());
                 let is_generated = mount.source() == self.name_of(&stack.name, name, &path);
                 if is_generated && is_unnamed(spec, &path) {
@@ -152,11 +151,11 @@ impl GeneratedVolumes {
 }
 
 /// The risks of restarting or stopping a service's only task, which has files in anonymous volumes.
-pub fn lost_with_task(spec: &Value, with_files: &[ImmovableMount]) -> Vec<Risk> {
-    let name = SpecView(spec).name();
+pub fn lost_with_task(spec: &Spec, with_files: &[ImmovableMount]) -> Vec<Risk> {
+    let name = spec.name();
     let is_single = ServiceVolumes::of(name, spec).replicas == Some(1);
     let paths = paths_with_files(name, with_files).into_iter();
-    let lost = paths.filter(|path| is_single && !is_marked(spec, path, CACHE_LABEL));
+    let lost = paths.filter(|path| is_single && !spec.is_marked(path, CACHE_LABEL));
     lost.map(|path| Risk::new(ANONYMOUS_DATA_LOST, describe_loss(name, &path)))
         .collect()
 }
@@ -177,7 +176,7 @@ pub fn anonymous_volume_problems(
     let mut problems = Vec::new();
     for (name, spec) in long_running(stack) {
         let mut lost = paths_with_files(name, with_files);
-        lost.retain(|path| gets_new_tasks(plan, name) && !is_marked(spec, path, CACHE_LABEL));
+        lost.retain(|path| gets_new_tasks(plan, name) && !spec.is_marked(path, CACHE_LABEL));
         for path in &lost | &anonymous_paths(spec, images) {
             let service = name_in_file(name, &stack.name).unwrap_or(name);
             let volume = format!("{service}-{}", path.rsplit('/').next().unwrap_or_default());
@@ -216,10 +215,10 @@ mod tests {
     use super::*;
 
     fn warnings(image: &str, mode: &str, mounts: &Value) -> Vec<String> {
-        let spec = json!({
+        let spec = Spec(json!({
             "Mode": { mode: {} },
             "TaskTemplate": { "ContainerSpec": { "Image": image, "Mounts": mounts } },
-        });
+        }));
         let stack = Stack {
             name: "shop".into(),
             services: [("shop_db".into(), spec)].into(),

@@ -177,11 +177,14 @@ mod tests {
                 this.volumes.volumes.insert(name.into(), volume);
                 this.pins.awaited.insert(name.into(), awaited);
             }
-            this.nodes.extend(free.iter().zip(0..).map(|(free, number)| Node {
+            this.nodes
+                .extend(free.iter().zip(0..).map(|(free, number)| Node {
                 id: NodeId::from_u128(number),
                 name: format!("n{number}"),
                 server: number == 0,
-                swarm: json!({ "Spec": { "Availability": "active" }, "Status": { "State": "ready" } }),
+                swarm: crate::spec::Node(
+                    json!({ "Spec": { "Availability": "active" }, "Status": { "State": "ready" } }),
+                ),
                 images: [].into(),
                 keeps_volumes: false,
                 holdings: Some(Holdings {

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use serde_json::{Value, json};
+use serde_json::json;
 use swarmer_core::model::{ClusterStatus, Lenient, MemberStatus, MemberSummary};
 
 use super::local::LOCAL_VOLUMES;
@@ -12,29 +12,30 @@ use crate::facts;
 use crate::risks::{
     ANONYMOUS_DATA_LOST, DATA_PER_REPLICA, HOST_DATA_LEFT_BEHIND, VOLUME_REPLACED, WRITER_ADDED,
 };
-use crate::spec::host_data::{HostData, required_host};
+use crate::spec::host_data::HostData;
 use crate::spec::stack::Stack;
+use crate::spec::{Service, Spec, Task};
 use crate::stacks::observation::Observation;
 use crate::stacks::stack_changes::{StackPlan, service_changes};
 
-fn spec(mount: (&str, &str), replicas: u64, constraints: &[&str]) -> Value {
+fn spec(mount: (&str, &str), replicas: u64, constraints: &[&str]) -> Spec {
     let (kind, source) = mount;
     let mounts = json!([{ "Type": kind, "Source": source, "Target": "/data" }]);
-    json!({
+    Spec(json!({
         "Name": "shop_db",
         "Mode": { "Replicated": { "Replicas": replicas } },
         "TaskTemplate": {
             "ContainerSpec": { "Image": "db", "Mounts": mounts },
             "Placement": { "Constraints": constraints },
         },
-    })
+    }))
 }
 
-fn on_host(replicas: u64, constraints: &[&str]) -> Value {
+fn on_host(replicas: u64, constraints: &[&str]) -> Spec {
     spec(("bind", "/srv/db"), replicas, constraints)
 }
 
-fn stack(service: &str, spec: Value) -> Stack {
+fn stack(service: &str, spec: Spec) -> Stack {
     Stack {
         name: "shop".to_owned(),
         services: [(service.to_owned(), spec)].into(),
@@ -42,7 +43,7 @@ fn stack(service: &str, spec: Value) -> Stack {
     }
 }
 
-fn plan(stack: &Stack, present: Option<&Value>) -> StackPlan {
+fn plan(stack: &Stack, present: Option<&Spec>) -> StackPlan {
     let services = stack.services.iter();
     let services = services.map(|(name, spec)| service_changes(name, present, spec));
     StackPlan {
@@ -52,12 +53,15 @@ fn plan(stack: &Stack, present: Option<&Value>) -> StackPlan {
 }
 
 /// The service runs on w1, and w2 is free.
-fn running(spec: &Value) -> Observation {
-    let node = |name: &str| json!({ "ID": name, "Description": { "Hostname": name } });
+fn running(spec: &Spec) -> Observation {
+    let node =
+        |name: &str| crate::spec::Node(json!({ "ID": name, "Description": { "Hostname": name } }));
     let status = json!({ "State": "running", "ContainerStatus": { "ContainerID": "c" } });
     Observation {
-        services: vec![json!({ "ID": "db", "Spec": spec })],
-        tasks: vec![json!({ "ServiceID": "db", "NodeID": "w1", "Status": status })],
+        services: vec![Service(json!({ "ID": "db", "Spec": spec }))],
+        tasks: vec![Task(
+            json!({ "ServiceID": "db", "NodeID": "w1", "Status": status }),
+        )],
         nodes: vec![node("w1"), node("w2")],
         ..Observation::default()
     }
@@ -132,7 +136,7 @@ fn v10_a_host_directory_holds_its_service() {
         ),
     ] {
         let holds = HostHolds {
-            present: &running(&before),
+            present: &running(Spec::from_json(&before)),
             known: &HostDirectories::default(),
             protected: &BTreeSet::new(),
         };
@@ -141,7 +145,7 @@ fn v10_a_host_directory_holds_its_service() {
         let mut plan = plan(&stack, Some(&before));
         plan.problems = risks;
         holds.after_plan(&mut stack, &mut plan);
-        assert_eq!(required_host(&stack.services[name]), host, "{before}");
+        assert_eq!(stack.services[name].required_host(), host, "{before}");
         let codes = plan.problems.iter().map(|problem| problem.code.as_str());
         assert_eq!(Vec::from_iter(codes), Vec::from_iter(risk), "{before}");
     }
@@ -154,7 +158,7 @@ fn v10_the_node_of_a_host_directory_outlives_its_service() {
     let mut known = HostDirectories::default();
     known.update("shop", &running(&on_host(1, &[])));
     let removed = Observation {
-        nodes: running(&Value::Null).nodes,
+        nodes: running(&Spec::default()).nodes,
         ..Observation::default()
     };
     known.update("shop", &removed);
@@ -172,7 +176,7 @@ fn v10_the_node_of_a_host_directory_outlives_its_service() {
         };
         let mut stack = stack(name, wanted);
         assert_eq!(holds.before_plan(&mut stack), []);
-        assert_eq!(required_host(&stack.services[name]), Some("w1"), "{name}");
+        assert_eq!(stack.services[name].required_host(), Some("w1"), "{name}");
     }
     assert_eq!(known.clone().with(&[])[0].host.as_deref(), Some("w1"));
     known.update("shop", &running(&spec(("volume", "data"), 1, &[])));
@@ -182,7 +186,7 @@ fn v10_the_node_of_a_host_directory_outlives_its_service() {
     reader["Name"] = json!("shop_web");
     present
         .services
-        .push(json!({ "ID": "web", "Spec": reader }));
+        .push(Service(json!({ "ID": "web", "Spec": reader })));
     assert_eq!(due_holds(&present), [("shop_web", "w1")]);
 
     let stopped = Observation {
@@ -317,7 +321,7 @@ fn v10_an_anonymous_volume_gets_a_name_when_its_task_is_replaced() {
 
 #[test]
 fn v10_an_upgrade_finds_the_host_directories_of_a_node() {
-    let nodes = running(&Value::Null).nodes;
+    let nodes = running(&Spec::default()).nodes;
     for (constraints, tasks, lost, left) in [
         (&[][..], "shop_db", 1, 1),
         (&[][..], "", 0, 0),

@@ -2,17 +2,17 @@
 
 use std::collections::BTreeSet;
 
-use serde_json::{Value, json};
+use serde_json::json;
 use swarmer_core::model::{ClusterStatus, list};
 
 use super::local::places;
 use super::stack_pins::StackPins;
-use crate::spec::host_data::is_marked;
+use crate::spec::Spec;
 use crate::spec::json::items_mut;
 use crate::spec::labels::{CACHE_LABEL, FINISHED_LABEL};
-use crate::spec::pins::{ServiceVolumes, Tasks, constraint, set_pin};
+use crate::spec::pins::{ServiceVolumes, Tasks, constraint};
 use crate::spec::stack::Stack;
-use crate::spec::views::{MountView, SpecView, spec_of};
+use crate::spec::views::MountView;
 use crate::stacks::rollback::jobs;
 use crate::stacks::stack_changes::StackProblem;
 
@@ -25,7 +25,7 @@ pub fn label_caches(stack: &mut Stack) {
         for mount in items_mut(spec.pointer_mut(MOUNTS)) {
             let view = MountView(mount);
             let is_named = view.is_volume() && !view.source().is_empty();
-            if is_named && is_marked(&original, view.target(), CACHE_LABEL) {
+            if is_named && original.is_marked(view.target(), CACHE_LABEL) {
                 mount["VolumeOptions"]["Labels"][CACHE_LABEL] = json!("true");
             }
         }
@@ -66,7 +66,7 @@ impl StackPins<'_> {
                 continue;
             }
             for volume in &ServiceVolumes::of(name, spec).writes & volumes {
-                set_pin(spec, &volume, Some(&constraint(&volume)));
+                spec.set_pin(&volume, Some(&constraint(&volume)));
             }
         }
     }
@@ -75,14 +75,14 @@ impl StackPins<'_> {
     fn would_run_again(&self, name: &str, jobs: &BTreeSet<String>) -> bool {
         self.present.service(name).is_some_and(|present| {
             jobs.contains(name)
-                || SpecView(spec_of(present)).has_label(FINISHED_LABEL)
+                || present.spec().has_label(FINISHED_LABEL)
                 || Tasks::of(present, &self.present.tasks).have_completed
         })
     }
 }
 
-fn has_one_task(service: &ServiceVolumes, spec: &Value) -> bool {
-    let is_replicated_job = SpecView(spec).is_replicated_job();
+fn has_one_task(service: &ServiceVolumes, spec: &Spec) -> bool {
+    let is_replicated_job = spec.is_replicated_job();
     is_replicated_job || matches!(service.replicas, Some(0 | 1))
 }
 

@@ -3,6 +3,7 @@ use serde_json::json;
 use swarmer_core::model::NodeId;
 
 use super::*;
+use crate::spec::Spec;
 use crate::spec::labels::STACK_LABEL;
 use crate::spec::pins::{ServiceVolumes, constraint};
 
@@ -13,13 +14,13 @@ const NOW: u64 = 100 * HOUR;
 
 /// A service of this stack that mounts this volume, and has the constraint of `old_db`.
 fn service(stack: &str, name: &str, volume: &str) -> ServiceVolumes {
-    let spec = json!({
+    let spec = Spec(json!({
         "Labels": { STACK_LABEL: stack }, "Mode": { "Replicated": {} },
         "TaskTemplate": {
             "ContainerSpec": { "Mounts": [{ "Type": "volume", "Source": volume }] },
             "Placement": { "Constraints": [constraint("old_db")] },
         },
-    });
+    }));
     ServiceVolumes::of(name, &spec)
 }
 
@@ -36,7 +37,7 @@ impl World {
         let node = |id, name: &str| Node {
             id,
             name: name.into(),
-            swarm: json!({ "ID": name }),
+            swarm: crate::spec::Node(json!({ "ID": name })),
             images: [].into(),
             keeps_volumes: false,
             holdings: Some(Holdings::default()),

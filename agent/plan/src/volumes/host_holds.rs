@@ -5,17 +5,13 @@
 
 use std::collections::BTreeSet;
 
-use serde_json::Value;
-
 use super::HostDirectories;
 use crate::risks::{DATA_PER_REPLICA, HOST_DATA_LEFT_BEHIND};
-use crate::spec::host_data::{host_directories, required_host, unmarked_mounts, uses_any};
-use crate::spec::node::NodeView;
 use crate::spec::one_off::is_run;
 use crate::spec::pins::{ServiceVolumes, Tasks, names_a_host};
-use crate::spec::placement::meets;
 use crate::spec::stack::Stack;
-use crate::spec::views::{MountView, ServiceView, SpecView, spec_of};
+use crate::spec::views::MountView;
+use crate::spec::{Node, Service, Spec};
 use crate::stacks::observation::Observation;
 use crate::stacks::rollback::jobs;
 use crate::stacks::stack_changes::{StackPlan, StackProblem, name_in_file};
@@ -30,19 +26,19 @@ pub struct HostHolds<'a> {
 }
 
 /// Constrains a service to the node with this host name, unless it names a node already. Returns whether it has changed.
-pub fn hold_on(spec: &mut Value, host: &str) -> bool {
+pub fn hold_on(spec: &mut Spec, host: &str) -> bool {
     if names_a_node(spec) {
         return false;
     }
-    let constraints = SpecView(spec).constraints().map(str::to_owned);
+    let constraints = spec.constraints().map(str::to_owned);
     let constraints: Vec<String> = constraints
         .chain([format!("node.hostname == {host}")])
         .collect();
-    SpecView::set_constraints(spec, constraints);
+    spec.set_constraints(constraints);
     true
 }
 
-fn names_a_node(spec: &Value) -> bool {
+fn names_a_node(spec: &Spec) -> bool {
     let constraints = ServiceVolumes::of("", spec).constraints;
     constraints.iter().any(|text| names_a_host(text))
 }
@@ -51,15 +47,15 @@ fn names_a_node(spec: &Value) -> bool {
 /// with that node's host name.
 pub fn due_holds(present: &Observation) -> Vec<(&str, &str)> {
     let due = present.services.iter().filter_map(|service| {
-        let name = ServiceView(service).name();
-        let spec = spec_of(service);
+        let name = service.name();
+        let spec = service.spec();
         let tasks = Tasks::of(service, &present.tasks);
         // An update would repeat a command that has ended, or disable Docker's own rollback.
         let is_exempt = is_run(name) || tasks.have_completed || tasks.are_updating;
         if is_exempt || names_a_node(spec) {
             return None;
         }
-        if !host_directories(spec).is_empty() {
+        if !spec.host_directories().is_empty() {
             return Some((name, host_of(present, service)?));
         }
         let reader = ServiceVolumes::of(name, spec);
@@ -69,18 +65,18 @@ pub fn due_holds(present: &Observation) -> Vec<(&str, &str)> {
         reader
             .constraints
             .iter()
-            .all(|text| meets(node, text))
+            .all(|text| node.meets(text))
             .then_some((name, host))
     });
     due.collect()
 }
 
 /// The services that write to a host directory which `spec` uses, each with its node.
-fn writers_for<'o>(present: &'o Observation, spec: &Value) -> Vec<(&'o str, &'o str)> {
+fn writers_for<'o>(present: &'o Observation, spec: &Spec) -> Vec<(&'o str, &'o str)> {
     let services = present.services.iter();
-    let writers = services.filter(|service| uses_any(spec, &host_directories(spec_of(service))));
-    let placed = writers
-        .filter_map(|service| Some((ServiceView(service).name(), host_of(present, service)?)));
+    let writers =
+        services.filter(|service| spec.uses_any_directory(&service.spec().host_directories()));
+    let placed = writers.filter_map(|service| Some((service.name(), host_of(present, service)?)));
     placed.collect()
 }
 
@@ -92,15 +88,15 @@ fn on_one_node<'w>(writers: &[(&'w str, &'w str)]) -> Option<(&'w str, &'w str)>
         .then_some(first)
 }
 
-fn node_named<'o>(present: &'o Observation, host: &str) -> Option<&'o Value> {
+fn node_named<'o>(present: &'o Observation, host: &str) -> Option<&'o Node> {
     let mut nodes = present.nodes.iter();
-    nodes.find(|node| NodeView(node).hostname().eq_ignore_ascii_case(host))
+    nodes.find(|node| node.hostname().eq_ignore_ascii_case(host))
 }
 
 /// The node that a service is bound to, or else the one on which its only replica has run last.
-pub(super) fn host_of<'o>(present: &'o Observation, service: &'o Value) -> Option<&'o str> {
-    let spec = spec_of(service);
-    required_host(spec).or_else(|| {
+pub(super) fn host_of<'o>(present: &'o Observation, service: &'o Service) -> Option<&'o str> {
+    let spec = service.spec();
+    spec.required_host().or_else(|| {
         let volumes = ServiceVolumes::of("", spec);
         if volumes.is_job || !matches!(volumes.replicas, Some(0 | 1)) {
             return None;
@@ -108,7 +104,7 @@ pub(super) fn host_of<'o>(present: &'o Observation, service: &'o Value) -> Optio
         let tasks = present.tasks_of(service);
         let started = tasks.filter(|task| !task.container_id().is_empty());
         let last = started.max_by_key(|task| (task.state().is_started(), task.created()))?;
-        Some(NodeView(last.node).hostname()).filter(|host| !host.is_empty())
+        Some(last.node.hostname()).filter(|host| !host.is_empty())
     })
 }
 
@@ -120,9 +116,9 @@ impl HostHolds<'_> {
         let kept: BTreeSet<String> = stack.services.keys().cloned().collect();
         let mut risks = Vec::new();
         for (name, spec) in &mut stack.services {
-            let present = self.present.service(name).map(spec_of);
+            let present = self.present.service(name).map(Service::spec);
             let must_not_change = jobs.contains(name) || self.protected.contains(name);
-            if !must_not_change || present.is_none_or(|spec| required_host(spec).is_some()) {
+            if !must_not_change || present.is_none_or(|spec| spec.required_host().is_some()) {
                 risks.extend(self.hold(name, spec, &kept));
             }
         }
@@ -148,14 +144,14 @@ impl HostHolds<'_> {
     }
 
     /// `kept`: the names of the deploy's services.
-    fn hold(&self, name: &str, spec: &mut Value, kept: &BTreeSet<String>) -> Option<StackProblem> {
+    fn hold(&self, name: &str, spec: &mut Spec, kept: &BTreeSet<String>) -> Option<StackProblem> {
         let Some((writer, host)) = self.writer(name, spec) else {
             return self.unknown_node(name, spec);
         };
         let constraints = ServiceVolumes::of(name, spec).constraints;
         let why = match node_named(self.present, host) {
             None => "is not in the Swarm".to_owned(),
-            Some(node) => match constraints.iter().find(|text| !meets(node, text)) {
+            Some(node) => match constraints.iter().find(|text| !node.meets(text)) {
                 Some(unmet) => format!("does not meet its constraint `{unmet}`"),
                 None => {
                     hold_on(spec, host);
@@ -164,14 +160,13 @@ impl HostHolds<'_> {
             },
         };
         // Two services may use one path on two nodes, and a file may name a node that has not joined yet.
-        let is_of_other_stack = name_in_file(writer, SpecView(spec).stack().unwrap_or_default())
-            .is_none()
+        let is_of_other_stack = name_in_file(writer, spec.stack().unwrap_or_default()).is_none()
             && self.present.service(writer).is_none();
         let stays = writer != name && (kept.contains(writer) || is_of_other_stack);
-        if stays || host_directories(spec).is_empty() || required_host(spec) == Some(host) {
+        if stays || spec.host_directories().is_empty() || spec.required_host() == Some(host) {
             return None;
         }
-        let paths = host_directories(spec).join(", ");
+        let paths = spec.host_directories().join(", ");
         let what = format!(
             "{name} would start on another node without its data in {paths}, because {host} {why}. Copy the data to the new node first."
         );
@@ -183,20 +178,20 @@ impl HostHolds<'_> {
 
     /// The service that has written to one of the host directories of `spec`, and its node. A new service, a job or a
     /// reader follows the other users of the directory, if they are all on one node.
-    fn writer(&self, name: &str, spec: &Value) -> Option<(&str, &str)> {
-        if SpecView(spec).is_global() || SpecView(spec).is_global_job() {
+    fn writer(&self, name: &str, spec: &Spec) -> Option<(&str, &str)> {
+        if spec.is_global() || spec.is_global_job() {
             return None;
         }
         let present = writers_for(self.present, spec);
         let known = self.known.by_stack.values().flatten();
-        let known = known.filter(|data| uses_any(spec, &data.paths));
+        let known = known.filter(|data| spec.uses_any_directory(&data.paths));
         let known: Vec<(&str, &str)> = known
             .filter_map(|data| Some((data.service.as_str(), data.host.as_deref()?)))
             .collect();
         let volumes = ServiceVolumes::of(name, spec);
         let is_placed = self.present.service(name).is_some()
             && !volumes.is_job
-            && !host_directories(spec).is_empty()
+            && !spec.host_directories().is_empty()
             && volumes.replicas.is_some_and(|replicas| replicas > 1);
         let own = present
             .iter()
@@ -208,12 +203,12 @@ impl HostHolds<'_> {
     }
 
     /// The risk of starting a service that was stopped before Swarmer has seen on which node it runs.
-    fn unknown_node(&self, name: &str, spec: &Value) -> Option<StackProblem> {
-        let before = spec_of(self.present.service(name)?);
-        let replicas = |spec: &Value| ServiceVolumes::of(name, spec).replicas;
+    fn unknown_node(&self, name: &str, spec: &Spec) -> Option<StackProblem> {
+        let before = self.present.service(name)?.spec();
+        let replicas = |spec: &Spec| ServiceVolumes::of(name, spec).replicas;
         let starts = replicas(before) == Some(0) && replicas(spec) > Some(0);
-        let paths = host_directories(before);
-        (starts && uses_any(spec, &paths) && !names_a_node(spec) && self.present.nodes.len() > 1).then(|| {
+        let paths = before.host_directories();
+        (starts && spec.uses_any_directory(&paths) && !names_a_node(spec) && self.present.nodes.len() > 1).then(|| {
             let what = format!(
                 "{name} is stopped, and Swarmer does not know which node has its data in {}. Add the constraint `node.hostname == NODE`.",
                 paths.join(", ")
@@ -226,13 +221,13 @@ impl HostHolds<'_> {
     }
 
     /// The risks of a service whose replicas write to whichever nodes they get.
-    fn scattered(&self, name: &str, spec: &Value) -> Vec<StackProblem> {
+    fn scattered(&self, name: &str, spec: &Spec) -> Vec<StackProblem> {
         let volumes = ServiceVolumes::of(name, spec);
         let is_single = volumes.replicas.is_none_or(|replicas| replicas < 2);
         if is_single || self.present.nodes.len() < 2 || names_a_node(spec) {
             return Vec::new();
         }
-        let unpinned = unmarked_mounts(spec).filter(|mount| {
+        let unpinned = spec.unmarked_mounts().filter(|mount| {
             let is_named = mount.is_volume() && !mount.source().is_empty();
             // A template such as `{{.Task.Slot}}` is no valid name, but is a local volume too.
             let is_local = volumes.mounts.contains(mount.source())
@@ -240,7 +235,7 @@ impl HostHolds<'_> {
             is_named && is_local && volumes.pins.is_empty()
         });
         let sources = unpinned.map(MountView::source);
-        let risks = sources.chain(host_directories(spec)).map(|source| {
+        let risks = sources.chain(spec.host_directories()).map(|source| {
             let what = format!(
                 "Each node has its own {source}, so a replica of {name} that starts on another node lacks its data. Keep the service on one node with a constraint, or label the mount with swarmer.cache or swarmer.shared."
             );

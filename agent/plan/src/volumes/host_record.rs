@@ -6,9 +6,8 @@ use serde::{Deserialize, Serialize};
 use swarmer_core::state::Record;
 
 use super::host_holds::host_of;
-use crate::spec::host_data::{HostData, host_directories};
+use crate::spec::host_data::HostData;
 use crate::spec::one_off::is_run;
-use crate::spec::views::{ServiceView, spec_of};
 use crate::stacks::observation::Observation;
 
 pub const HOST_DIRECTORIES: Record<HostDirectories> = Record::new("volumes/host-directories");
@@ -25,8 +24,10 @@ impl HostDirectories {
     pub fn update(&mut self, stack: &str, present: &Observation) {
         let mut all = self.by_stack.remove(stack).unwrap_or_default();
         for service in &present.services {
-            let name = ServiceView(service).name();
-            let paths: Vec<String> = host_directories(spec_of(service))
+            let name = service.name();
+            let paths: Vec<String> = service
+                .spec()
+                .host_directories()
                 .into_iter()
                 .map(str::to_owned)
                 .collect();

@@ -3,12 +3,11 @@
 //! The decisions about volumes compare every volume with every service, which is costly in a large cluster.
 //! They depend only on their input and the clock, so a round skips them if the input is unchanged and nothing is due.
 
-use serde_json::Value;
-
 use super::backup_schedule::is_backup_due;
 use super::records::Volume;
 use super::replication::PairState;
 use super::view::{Node, VolumesInput};
+use crate::spec;
 use crate::spec::pins::ServiceVolumes;
 
 /// The decisions are made again after this many milliseconds, even if nothing has changed.
@@ -21,7 +20,7 @@ pub type RecordIndexes = [u64; 2];
 /// a node's labels, the next round has a different input.
 pub struct IdleRound {
     indexes: RecordIndexes,
-    swarm_nodes: Vec<Value>,
+    swarm_nodes: Vec<spec::Node>,
     services: Vec<ServiceVolumes>,
     nodes: Vec<Node>,
     time: u64,
@@ -32,7 +31,7 @@ impl IdleRound {
     /// `swarm_nodes` are all nodes that Docker lists, including those without an agent.
     pub fn of(
         indexes: RecordIndexes,
-        swarm_nodes: &[Value],
+        swarm_nodes: &[spec::Node],
         view: &VolumesInput<'_>,
     ) -> Option<Self> {
         let is_idle = |volume: &Volume| {
@@ -66,7 +65,7 @@ impl IdleRound {
     pub fn is_repeated_by(
         &self,
         indexes: RecordIndexes,
-        swarm_nodes: &[Value],
+        swarm_nodes: &[spec::Node],
         view: &VolumesInput<'_>,
     ) -> bool {
         let mut volumes = view.volumes.volumes.values();
@@ -92,7 +91,7 @@ mod tests {
 
     struct Input {
         indexes: RecordIndexes,
-        swarm_nodes: Vec<Value>,
+        swarm_nodes: Vec<spec::Node>,
         volumes: Volumes,
         pins: Pins,
         services: Vec<ServiceVolumes>,
@@ -117,7 +116,7 @@ mod tests {
             };
             let mut input = Self {
                 indexes: [4, 5],
-                swarm_nodes: vec![json!({ "ID": "n1" })],
+                swarm_nodes: vec![spec::Node(json!({ "ID": "n1" }))],
                 volumes: Volumes {
                     volumes: [("db".to_owned(), volume)].into(),
                 },
@@ -165,7 +164,7 @@ mod tests {
         let changes: [Change; 8] = [
             |input| input.indexes[0] += 1,
             |input| input.indexes[1] += 1,
-            |input| input.swarm_nodes.push(json!({ "ID": "n2" })),
+            |input| input.swarm_nodes.push(spec::Node(json!({ "ID": "n2" }))),
             |input| input.services.clear(),
             |input| input.services[0].tasks.have_pending = true,
             |input| input.services[0].version += 1,

@@ -75,10 +75,10 @@ mod tests {
         Node {
             id: NodeId::from_u128(number),
             server: true,
-            swarm: json!({
+            swarm: crate::spec::Node(json!({
                 "Description": { "Hostname": name },
                 "Status": { "State": "ready" }, "Spec": { "Availability": "active" },
-            }),
+            })),
             images: [].into(),
             keeps_volumes: false,
             holdings: volumes.map(|all| Holdings {

@@ -4,10 +4,8 @@ use std::collections::BTreeSet;
 use std::path::Path;
 use std::time::Duration;
 
-use serde_json::Value;
-
-use crate::spec::task::{TaskState, TaskView, masked_error};
-use crate::spec::views::SpecView;
+use crate::spec::task::TaskState;
+use crate::spec::{Spec, Task};
 
 /// The longest wait for a task that is still being prepared, or whose health check has not passed yet.
 pub const LONGEST_START: Duration = Duration::from_mins(10);
@@ -43,8 +41,8 @@ pub fn prevents_start(image: &str, error: &str) -> bool {
 }
 
 /// The sources of a service's bind mounts that must exist on its node, as far as an agent can check them.
-pub fn required_host_paths(spec: &Value) -> Vec<String> {
-    let binds = SpecView(spec)
+pub fn required_host_paths(spec: &Spec) -> Vec<String> {
+    let binds = spec
         .mounts()
         .filter(|mount| mount.kind() == "bind" && !mount.creates_source());
     let is_private = |path: &str| {
@@ -62,7 +60,7 @@ pub fn required_host_paths(spec: &Value) -> Vec<String> {
 /// Judges a service's `tasks` after it has `waited` for the Swarm node with the ID `node`. `earlier` has the IDs
 /// of the tasks that existed before the move.
 pub fn task_start(
-    tasks: &[Value],
+    tasks: &[Task],
     earlier: &BTreeSet<String>,
     node: &str,
     waited: Duration,
@@ -70,11 +68,11 @@ pub fn task_start(
     let mut failures = 0;
     let mut is_starting = false;
     let mut reason = None;
-    for task in tasks.iter().map(TaskView::of) {
+    for task in tasks.iter() {
         if earlier.contains(task.id()) {
             continue;
         }
-        let error = Some(masked_error(task.json)).filter(|error| !error.is_empty());
+        let error = Some(task.masked_error()).filter(|error| !error.is_empty());
         let is_wanted = matches!(task.desired_state(), TaskState::Running | TaskState::Ready);
         match (task.node_id() == node, task.raw_state()) {
             (true, TaskState::Running) if is_wanted => return TaskStart::Running,
@@ -111,7 +109,9 @@ mod tests {
     fn a_move_succeeds_only_with_a_new_task_on_the_new_node() {
         let task = |id: &str, node: &str, desired: &str, state: &str| {
             let error = matches!(state, "rejected" | "pending").then_some(state);
-            json!({ "ID": id, "NodeID": node, "DesiredState": desired, "Status": { "State": state, "Err": error } })
+            Task(
+                json!({ "ID": id, "NodeID": node, "DesiredState": desired, "Status": { "State": state, "Err": error } }),
+            )
         };
         let wanted = |state| task("new", "to", "running", state);
         let rejected = || task("new", "to", "shutdown", "rejected");
@@ -163,13 +163,13 @@ mod tests {
         ] {
             assert_eq!(prevents_start(image, error), expected, "{image}: {error}");
         }
-        let spec = json!({ "TaskTemplate": { "ContainerSpec": { "Mounts": [
+        let spec = Spec(json!({ "TaskTemplate": { "ContainerSpec": { "Mounts": [
             { "Type": "bind", "Source": "/tmpl", "ReadOnly": true },
             { "Type": "bind", "Source": "/tmp/a" },
             { "Type": "bind", "Source": "/srv/{{.Task.Slot}}" },
             { "Type": "bind", "Source": "/srv", "BindOptions": { "CreateMountpoint": true } },
             { "Type": "volume", "Source": "db" },
-        ]}}});
+        ]}}}));
         assert_eq!(required_host_paths(&spec), ["/tmpl"]);
     }
 }

@@ -1,9 +1,10 @@
-use serde_json::{Value, json};
+use serde_json::json;
 use swarmer_core::model::NodeId;
 
 use super::*;
 use crate::spec::pins::ServiceVolumes;
 use crate::spec::stack::Stack;
+use crate::spec::{Service, Spec, Task};
 use crate::stacks::observation::Observation;
 use crate::stacks::stack_changes::{Act, StackPlan, service_changes};
 
@@ -11,14 +12,14 @@ const W1: NodeId = NodeId::from_u128(1);
 const W2: NodeId = NodeId::from_u128(2);
 const PIN: &str = "node.labels.volume.db == here";
 
-fn spec(constraints: &[&str]) -> Value {
-    json!({
+fn spec(constraints: &[&str]) -> Spec {
+    Spec(json!({
         "Name": "shop", "Mode": { "Replicated": {} },
         "TaskTemplate": {
             "ContainerSpec": { "Mounts": [{ "Type": "volume", "Source": "db" }] },
             "Placement": { "Constraints": constraints },
         },
-    })
+    }))
 }
 
 /// The volume `db` is on w1, where the service `shop` runs without the constraint.
@@ -35,7 +36,9 @@ impl World {
             id,
             name: name.into(),
             server: false,
-            swarm: json!({ "ID": name, "Spec": { "Availability": "active" }, "Status": { "State": "ready" } }),
+            swarm: crate::spec::Node(
+                json!({ "ID": name, "Spec": { "Availability": "active" }, "Status": { "State": "ready" } }),
+            ),
             images: [].into(),
             keeps_volumes: false,
             holdings: Some(Holdings::default()),
@@ -113,12 +116,13 @@ impl World {
     }
 
     /// Plans `file` over the `present` specification. Returns the plan, and whether the service is pinned.
-    fn deploy(&self, present: Option<Value>, file: Value, is_rollback: bool) -> (StackPlan, bool) {
-        let task = |node| json!({ "ServiceID": "1", "NodeID": node, "DesiredState": "running" });
+    fn deploy(&self, present: Option<Spec>, file: Spec, is_rollback: bool) -> (StackPlan, bool) {
+        let task =
+            |node| Task(json!({ "ServiceID": "1", "NodeID": node, "DesiredState": "running" }));
         let observation = Observation {
             services: present
                 .iter()
-                .map(|spec| json!({ "ID": "1", "Spec": spec }))
+                .map(|spec| Service(json!({ "ID": "1", "Spec": spec })))
                 .collect(),
             tasks: self.service.tasks.nodes.iter().map(task).collect(),
             nodes: self.nodes.iter().map(|node| node.swarm.clone()).collect(),
@@ -265,7 +269,7 @@ fn a_service_is_not_stopped_for_an_update_while_its_node_cannot_start_the_next_t
     let mut changed = spec(&[PIN]);
     changed["TaskTemplate"]["ContainerSpec"]["Env"] = json!(["NEW=1"]);
     let mut world = World::reviewed();
-    let is_refused = |world: &World, file: &Value| {
+    let is_refused = |world: &World, file: &Spec| {
         let (plan, _) = world.deploy(Some(spec(&[PIN])), file.clone(), false);
         plan.problems
             .iter()

@@ -13,7 +13,6 @@ use super::records::Volumes;
 use super::view::{Node, VolumesInput};
 use crate::spec::needs::Needs;
 use crate::spec::pins::{ServiceVolumes, groups, pinned_by};
-use crate::spec::placement::meets;
 use crate::spec::stack::Stack;
 
 /// A node that would have fewer free bytes than this has no room, unless the other nodes are about as full.
@@ -221,7 +220,7 @@ impl<'a> Placement<'a> {
         let all: Vec<&ServiceVolumes> = residents.chain(arriving()).collect();
         let can_start = |service: &ServiceVolumes| {
             let has_image = |node: &Node| node.images.contains(&service.image);
-            (service.constraints.iter()).all(|constraint| meets(&node.swarm, constraint))
+            (service.constraints.iter()).all(|constraint| node.swarm.meets(constraint))
                 && (has_image(node) || !self.view.nodes.iter().any(has_image))
                 && !all.iter().any(|other| clash(service, other))
         };

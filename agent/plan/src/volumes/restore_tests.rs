@@ -15,7 +15,9 @@ fn nodes() -> Vec<Node> {
         id,
         name: name.to_owned(),
         server: id == S1,
-        swarm: json!({ "Spec": { "Availability": "active" }, "Status": { "State": "ready" } }),
+        swarm: crate::spec::Node(
+            json!({ "Spec": { "Availability": "active" }, "Status": { "State": "ready" } }),
+        ),
         images: [].into(),
         keeps_volumes: false,
         holdings: Some(Holdings::default()),

@@ -11,7 +11,6 @@ use super::records::{Volume, VolumeJobKind, VolumeRequest};
 use super::restores::undone_by;
 use super::view::{Node, VolumesInput};
 use super::{awaited, replication, rollback};
-use crate::spec::node::NodeView;
 use crate::spec::one_off::is_run;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -101,7 +100,7 @@ pub fn next(view: &VolumesInput<'_>, names: &BTreeSet<String>) -> Next {
         volumes,
     };
     // A new leader of the Swarm lists all nodes as unknown until they report to it.
-    let is_expected = |node: &Node| node.stays() && NodeView(&node.swarm).is_awaited();
+    let is_expected = |node: &Node| node.stays() && node.swarm.is_awaited();
     match group.next() {
         Next::Refuse(..) if view.nodes.iter().any(is_expected) => Next::Nothing,
         next => next,
@@ -196,8 +195,8 @@ impl Group<'_> {
                 .best_owner(self.names, Some(owner.id), is_preferred);
             self.move_to(owner, to, true)
         };
-        let must_leave = NodeView(&owner.swarm).is_drained() && !owner.keeps_volumes;
-        let is_paused = NodeView(&owner.swarm).is_paused();
+        let must_leave = owner.swarm.is_drained() && !owner.keeps_volumes;
+        let is_paused = owner.swarm.is_paused();
         match request {
             // This request may have just accepted the data of a node that has returned, and is still paused.
             Some(&VolumeRequest::Move(to)) if to == owner.id && is_paused && !is_apart => {

@@ -2,26 +2,24 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use serde_json::Value;
-
 use crate::risks::{VOLUME_REPLACED, WRITER_ADDED};
-use crate::spec::host_data::{host_directories, unmarked_mounts};
+use crate::spec::Spec;
 use crate::spec::pins::ServiceVolumes;
 use crate::spec::stack::Stack;
-use crate::spec::views::{MountView, SpecView};
+use crate::spec::views::MountView;
 use crate::stacks::stack_changes::{Act, StackPlan, StackProblem};
 
 /// The mounts of local volumes and host directories in which a service keeps data.
-fn data_mounts(spec: &Value) -> impl Iterator<Item = MountView<'_>> {
+fn data_mounts(spec: &Spec) -> impl Iterator<Item = MountView<'_>> {
     let volumes = ServiceVolumes::of("", spec).writes;
-    let directories = host_directories(spec);
-    unmarked_mounts(spec).filter(move |mount| {
+    let directories = spec.host_directories();
+    spec.unmarked_mounts().filter(move |mount| {
         volumes.contains(mount.source()) || directories.contains(&mount.source())
     })
 }
 
-fn sources<'s>(specs: impl Iterator<Item = &'s Value>) -> BTreeSet<&'s str> {
-    let mounts = specs.flat_map(|spec| SpecView(spec).mounts());
+fn sources<'s>(specs: impl Iterator<Item = &'s Spec>) -> BTreeSet<&'s str> {
+    let mounts = specs.flat_map(|spec| spec.mounts());
     mounts.map(MountView::source).collect()
 }
 
@@ -29,7 +27,7 @@ fn sources<'s>(specs: impl Iterator<Item = &'s Value>) -> BTreeSet<&'s str> {
 /// pair of the old and the new mount.
 pub fn replaced_data(
     stack: &Stack,
-    present: &BTreeMap<String, Value>,
+    present: &BTreeMap<String, Spec>,
     plan: &StackPlan,
     is_checked: impl Fn(MountView<'_>, MountView<'_>) -> bool,
 ) -> Vec<StackProblem> {
@@ -66,8 +64,8 @@ pub fn replaced_data(
 }
 
 /// The risks of a stack file that lets a service's only container share its data with a second one.
-pub fn added_writers(stack: &Stack, present: &BTreeMap<String, Value>) -> Vec<StackProblem> {
-    let has_several = |spec: &Value| {
+pub fn added_writers(stack: &Stack, present: &BTreeMap<String, Spec>) -> Vec<StackProblem> {
+    let has_several = |spec: &Spec| {
         let service = ServiceVolumes::of("", spec);
         service
             .replicas

@@ -2,14 +2,12 @@
 
 use std::collections::BTreeSet;
 
-use serde_json::Value;
-
 use super::pin_records::Pins;
 use super::records::Volumes;
-use crate::spec::node::NodeView;
-use crate::spec::pins::{ServiceVolumes, Tasks, constraint, label, pinned_by, set_pin};
+use crate::spec::pins::{ServiceVolumes, Tasks, constraint, label, pinned_by};
 use crate::spec::stack::Stack;
-use crate::spec::views::{ServiceView, find_service, spec_of};
+use crate::spec::views::find_service;
+use crate::spec::{Service, Spec};
 use crate::stacks::observation::Observation;
 use crate::stacks::rollback::jobs;
 use crate::stacks::stack_changes::{Change, StackPlan, StackProblem};
@@ -29,7 +27,7 @@ impl StackPins<'_> {
             let unpinned = self.pins.unpinned.keys();
             for volume in unpinned.filter(|name| !self.volumes.volumes.contains_key(*name)) {
                 for spec in stack.services.values_mut() {
-                    set_pin(spec, volume, None);
+                    spec.set_pin(volume, None);
                 }
             }
         }
@@ -39,12 +37,12 @@ impl StackPins<'_> {
             let present = self.service(name);
             for volume in self.missing(name, spec, &pinned) {
                 // The present spelling is kept, because another one would count as a change.
-                let deployed = ServiceView(present.unwrap_or(&Value::Null));
+                let deployed = present.unwrap_or(Service::MISSING);
                 let mut constraints = deployed.spec().constraints();
                 match constraints.find(|constraint| pinned_by(constraint) == Some(&volume)) {
-                    Some(text) => set_pin(spec, &volume, Some(text)),
+                    Some(text) => spec.set_pin(&volume, Some(text)),
                     None if present.is_some() && jobs.contains(name) => {}
-                    None => set_pin(spec, &volume, Some(&constraint(&volume))),
+                    None => spec.set_pin(&volume, Some(&constraint(&volume))),
                 }
             }
         }
@@ -62,7 +60,7 @@ impl StackPins<'_> {
                 continue;
             };
             for volume in self.missing(&planned.name, spec, &pinned) {
-                set_pin(spec, &volume, Some(&constraint(&volume)));
+                spec.set_pin(&volume, Some(&constraint(&volume)));
                 planned.changes.push(Change {
                     key: ["deploy", "placement", "constraints"]
                         .map(str::to_owned)
@@ -98,7 +96,7 @@ impl StackPins<'_> {
         }
     }
 
-    fn service(&self, name: &str) -> Option<&Value> {
+    fn service(&self, name: &str) -> Option<&Service> {
         find_service(&self.present.services, name)
     }
 
@@ -114,7 +112,7 @@ impl StackPins<'_> {
     }
 
     /// The pinned volumes that a service mounts without their constraint.
-    fn missing(&self, name: &str, spec: &Value, pinned: &BTreeSet<String>) -> Vec<String> {
+    fn missing(&self, name: &str, spec: &Spec, pinned: &BTreeSet<String>) -> Vec<String> {
         let service = ServiceVolumes::of(name, spec);
         if self.volumes.are_apart(&service.mounts) {
             return Vec::new();
@@ -135,13 +133,13 @@ impl StackPins<'_> {
         }
         let present = self.service(service);
         let unconstrained = present.filter(|present| {
-            !ServiceVolumes::of(service, spec_of(present))
+            !ServiceVolumes::of(service, present.spec())
                 .pins
                 .contains(volume)
         });
         unconstrained.is_some_and(|present| {
             let used = Tasks::of(present, &self.present.tasks).nodes;
-            let mut nodes = self.present.nodes.iter().map(NodeView);
+            let mut nodes = self.present.nodes.iter();
             nodes.any(|node| used.contains(node.id()) && !node.has_label(label(volume)))
         })
     }
@@ -150,11 +148,9 @@ impl StackPins<'_> {
     /// update, and could not start the next one, because that node is paused.
     fn on_unreachable_node(&self, name: &str) -> Option<StackProblem> {
         let present = self.service(name)?;
-        let volume = ServiceVolumes::of(name, spec_of(present))
-            .pins
-            .pop_first()?;
+        let volume = ServiceVolumes::of(name, present.spec()).pins.pop_first()?;
         let used = Tasks::of(present, &self.present.tasks).nodes;
-        let node = self.present.nodes.iter().map(NodeView).find(|node| {
+        let node = self.present.nodes.iter().find(|node| {
             let is_paused = node.is_paused() && node.is_ready();
             is_paused && used.contains(node.id()) && self.present.suspect_nodes.contains(node.id())
         })?;

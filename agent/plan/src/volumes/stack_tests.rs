@@ -6,6 +6,7 @@ use serde_json::{Value, json};
 use swarmer_core::model::NodeId;
 
 use super::*;
+use crate::spec::Spec;
 use crate::spec::pins::{ServiceVolumes, constraint, groups};
 
 const GB: u64 = 1 << 30;
@@ -43,7 +44,7 @@ fn backup(time: u64) -> Backup {
 /// The only service of the volume `STACK_NAME`. `deploy` has its further placement, resources and ports.
 fn service(volume: &str, deploy: &Value) -> ServiceVolumes {
     let constraints = [json!(constraint(volume)), deploy["constraint"].clone()];
-    let spec = json!({
+    let spec = Spec(json!({
         "Labels": { "com.docker.stack.namespace": volume.split('_').next() },
         "Mode": { "Replicated": {} },
         "EndpointSpec": { "Ports": [{ "PublishMode": "host", "PublishedPort": deploy["port"] }] },
@@ -52,7 +53,7 @@ fn service(volume: &str, deploy: &Value) -> ServiceVolumes {
             "Placement": { "Constraints": constraints, "Preferences": deploy["preferences"] },
             "Resources": { "Reservations": { "MemoryBytes": deploy["memory"].as_u64().map(|gb| gb * GB) } },
         },
-    });
+    }));
     ServiceVolumes::of(volume, &spec)
 }
 
@@ -62,10 +63,10 @@ impl World {
             id: id(number),
             name: format!("n{number}"),
             server: true,
-            swarm: json!({
+            swarm: crate::spec::Node(json!({
                 "ID": format!("n{number}"), "Spec": { "Availability": "active" }, "Status": { "State": "ready" },
                 "Description": { "Resources": { "MemoryBytes": 4 * GB } },
-            }),
+            })),
             images: [].into(),
             keeps_volumes: false,
             holdings: Some(Holdings {

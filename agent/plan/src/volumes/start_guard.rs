@@ -13,9 +13,9 @@ use serde_json::Value;
 use swarmer_core::model::{NewEvent, Subject};
 use swarmer_core::paths;
 
+use crate::spec::Task;
 use crate::spec::json::string;
 use crate::spec::slow_stop::exclusive_data;
-use crate::spec::task::TaskView;
 
 const SERVICE: &str = "com.docker.swarm.service.name";
 const TASK: &str = "com.docker.swarm.task.id";
@@ -62,22 +62,18 @@ pub enum StartVerdict {
 }
 
 /// `tasks` has the tasks `own` and `others`, unless Swarm has deleted them.
-pub fn verdict(own: &str, others: &[String], tasks: &[Value]) -> StartVerdict {
-    let find = |id: &str| tasks.iter().map(TaskView::of).find(|task| task.id() == id);
+pub fn verdict(own: &str, others: &[String], tasks: &[Task]) -> StartVerdict {
+    let find = |id: &str| tasks.iter().find(|task| task.id() == id);
     let Some(own) = find(own) else {
         return StartVerdict::Unknown;
     };
     if !own.is_wanted() {
         return StartVerdict::Cancel;
     }
-    if others
-        .iter()
-        .filter_map(|id| find(id))
-        .any(TaskView::is_active)
-    {
+    if others.iter().filter_map(|id| find(id)).any(Task::is_active) {
         return StartVerdict::Start;
     }
-    let grace = |id: &String| crate::spec::grace::of_task(find(id).unwrap_or(own).json);
+    let grace = |id: &String| find(id).unwrap_or(own).stop_grace_period();
     let longest = others.iter().map(grace).max();
     longest.map_or(StartVerdict::Start, |grace| {
         StartVerdict::Wait(grace + KILL_MARGIN)
@@ -202,10 +198,10 @@ mod tests {
     #[test]
     fn v7_a_task_waits_only_for_tasks_that_swarm_is_stopping() {
         let task = |id: &str, desired: &str, state: &str, grace: u64| {
-            json!({
+            Task(json!({
                 "ID": id, "DesiredState": desired, "Status": { "State": state },
                 "Spec": { "ContainerSpec": { "StopGracePeriod": grace * 1_000_000_000 } },
-            })
+            }))
         };
         let tasks = [
             task("new", "running", "starting", 5),
@@ -241,8 +237,8 @@ mod tests {
             ("no such file", TaskState::Failed),
         ] {
             let error = format!("OCI runtime create failed: {error}: unknown");
-            let task = json!({ "Status": { "State": "failed", "Err": error } });
-            assert_eq!(TaskView::of(&task).state(), expected);
+            let task = Task(json!({ "Status": { "State": "failed", "Err": error } }));
+            assert_eq!(task.state(), expected);
         }
     }
 

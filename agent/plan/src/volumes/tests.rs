@@ -8,6 +8,7 @@ use serde_json::json;
 use swarmer_core::model::NodeId;
 
 use super::*;
+use crate::spec::Spec;
 use crate::spec::pins::{ServiceVolumes, groups, misuse};
 
 const S1: NodeId = NodeId::from_u128(1);
@@ -41,18 +42,20 @@ impl World {
             id,
             name: name.to_owned(),
             server: role == "manager",
-            swarm: json!({ "Spec": { "Role": role, "Availability": "active" }, "Status": { "State": "ready" } }),
+            swarm: crate::spec::Node(
+                json!({ "Spec": { "Role": role, "Availability": "active" }, "Status": { "State": "ready" } }),
+            ),
             images: [].into(),
             keeps_volumes: false,
             holdings: Some(Holdings::default()),
         };
-        let spec = json!({
+        let spec = Spec(json!({
             "Mode": { "Replicated": {} },
             "TaskTemplate": {
                 "ContainerSpec": { "Mounts": [{ "Type": "volume", "Source": "db" }] },
                 "Placement": { "Constraints": ["node.labels.volume.db==here", "node.role == worker"] },
             },
-        });
+        }));
         Self {
             volume: Volume::default(),
             service: ServiceVolumes::of("shop", &spec),

@@ -6,7 +6,6 @@ use super::records::Volumes;
 use super::restores::Restores;
 use crate::spec::stack::Stack;
 use crate::spec::task::TaskState;
-use crate::spec::views::spec_of;
 use crate::stacks::observation::Observation;
 use crate::stacks::retired_jobs::{end, retired_at};
 use crate::stacks::rollback;
@@ -23,7 +22,7 @@ pub fn undone_jobs(
     let undone = awaited.filter_map(|job| {
         let service = present.service(job)?;
         let runs = (present.tasks_of(service)).filter(|task| task.state() == TaskState::Complete);
-        let ended = retired_at(spec_of(service)).or(runs.map(|task| end(task.json)).max())?;
+        let ended = retired_at(service.spec()).or(runs.map(|task| end(&task)).max())?;
         let related = stack.with_dependencies(job);
         let mounted = |is_related: &dyn Fn(&String) -> bool| -> BTreeSet<&str> {
             let services = stack.services.iter().filter(|(name, _)| is_related(name));
@@ -52,6 +51,7 @@ mod tests {
     use super::super::restores::UndoPoint;
     use super::*;
     use crate::spec::stack::Condition;
+    use crate::spec::{Service, Spec, Task};
 
     fn owner(mark: u64) -> Owner {
         Owner {
@@ -63,12 +63,18 @@ mod tests {
 
     /// The job has ended at second 50. Each restore has its time and that of its backup, and gives a new mark.
     fn is_undone(restores: &[(u64, u64)], mark: u64) -> bool {
-        let db = json!({ "TaskTemplate": { "ContainerSpec": { "Mounts": [{ "Type": "volume", "Source": "data" }] } } });
+        let db = Spec(
+            json!({ "TaskTemplate": { "ContainerSpec": { "Mounts": [{ "Type": "volume", "Source": "data" }] } } }),
+        );
         let needs = |name: &str, other: &str, condition| {
             (name.to_owned(), [(other.to_owned(), condition)].into())
         };
         let stack = Stack {
-            services: [("db".to_owned(), db), ("migrate".to_owned(), json!({}))].into(),
+            services: [
+                ("db".to_owned(), db),
+                ("migrate".to_owned(), Spec::default()),
+            ]
+            .into(),
             depends_on: [
                 needs("web", "migrate", Condition::Completed),
                 needs("migrate", "db", Condition::Healthy),
@@ -77,10 +83,10 @@ mod tests {
             ..Stack::default()
         };
         let present = Observation {
-            services: vec![json!({ "ID": "m", "Spec": { "Name": "migrate" } })],
-            tasks: vec![
+            services: vec![Service(json!({ "ID": "m", "Spec": { "Name": "migrate" } }))],
+            tasks: vec![Task(
                 json!({ "ServiceID": "m", "Status": { "State": "complete", "Timestamp": "1970-01-01T00:00:50Z" } }),
-            ],
+            )],
             ..Observation::default()
         };
         let volume = Volume {

@@ -3,7 +3,6 @@
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
-use serde_json::Value;
 use swarmer_core::model::NodeId;
 
 use super::directory_check::mistaken_mounts;
@@ -11,9 +10,8 @@ use super::holdings::{Holding, Holdings, ImmovableMount};
 use super::pin_records::Pins;
 use super::placement::Placement;
 use super::records::{Volume, VolumeJobKind, Volumes};
-use crate::spec::node::NodeView;
+use crate::spec;
 use crate::spec::pins::{HERE, ServiceVolumes, label};
-use crate::spec::placement::meets;
 
 /// A member whose engine is in the Swarm.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -22,7 +20,7 @@ pub struct Node {
     pub name: String,
     pub server: bool,
     /// The node as Docker lists it.
-    pub swarm: Value,
+    pub swarm: spec::Node,
     /// `None` if the node's agent or engine does not answer.
     pub holdings: Option<Holdings>,
     /// Those of the [`unresolved_images`] that the node has.
@@ -60,7 +58,7 @@ pub fn unresolved_images(volumes: &Volumes, services: &[ServiceVolumes]) -> Vec<
 
 impl Node {
     pub fn swarm_id(&self) -> &str {
-        NodeView(&self.swarm).id()
+        self.swarm.id()
     }
 
     pub fn holding(&self, volume: &str) -> Holding {
@@ -76,11 +74,11 @@ impl Node {
     }
 
     pub fn has_label(&self, volume: &str) -> bool {
-        NodeView(&self.swarm).label(label(volume)) == HERE
+        self.swarm.label(label(volume)) == HERE
     }
 
     pub fn takes_tasks(&self) -> bool {
-        NodeView(&self.swarm).is_schedulable()
+        self.swarm.is_schedulable()
     }
 
     pub(super) fn stays(&self) -> bool {
@@ -89,7 +87,7 @@ impl Node {
 
     /// Whether the node is leaving or drained.
     pub(super) fn is_evacuated(&self) -> bool {
-        !self.stays() || NodeView(&self.swarm).is_drained()
+        !self.stays() || self.swarm.is_drained()
     }
 
     pub(super) fn free(&self) -> u64 {
@@ -149,7 +147,11 @@ impl<'a> VolumesInput<'a> {
 
     /// The volumes whose labels a node of the Swarm must not have. Jobs look after their own labels, but a backup
     /// may take so long that the tasks on a replaced directory cannot wait for its end.
-    pub fn stray_labels(&self, swarm: &Value, is_at_rest: impl Fn(&String) -> bool) -> Vec<String> {
+    pub fn stray_labels(
+        &self,
+        swarm: &spec::Node,
+        is_at_rest: impl Fn(&String) -> bool,
+    ) -> Vec<String> {
         let stray = self.volumes.volumes.iter().filter(|(name, volume)| {
             let is_in_backup = volume
                 .job
@@ -162,13 +164,13 @@ impl<'a> VolumesInput<'a> {
 
     /// Whether a node of the Swarm may keep a volume's label while no job works on it. A volume whose services
     /// are removed or scaled to zero has none, so that its directory is checked before the next task starts.
-    pub fn may_have_label(&self, swarm: &Value, name: &str, volume: &Volume) -> bool {
+    pub fn may_have_label(&self, swarm: &spec::Node, name: &str, volume: &Volume) -> bool {
         let Some(owner) = &volume.owner else {
             return true;
         };
         let owner = self
             .node(owner.node)
-            .filter(|owner| NodeView(&owner.swarm).id() == NodeView(swarm).id());
+            .filter(|owner| owner.swarm.id() == swarm.id());
         !volume.is_rolled_back
             && self.active_users(name).next().is_some()
             && owner.is_some_and(|owner| owner.holdings.is_none() || owner.has(name, volume))
@@ -200,7 +202,7 @@ impl<'a> VolumesInput<'a> {
         }
         services.into_iter().find_map(|service| {
             let mut all = service.constraints.iter();
-            let unmet = all.find(|constraint| !meets(&node.swarm, constraint))?;
+            let unmet = all.find(|constraint| !node.swarm.meets(constraint))?;
             Some(format!(
                 "{name} does not meet the constraint `{unmet}` of {}",
                 service.name

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 use swarmer_core::model::{ClusterStatus, MemberSummary};
+use swarmer_plan::spec::Task;
 use swarmer_plan::spec::grace::{self, DEFAULT_GRACE, StoppingContainer, UNKNOWN_GRACE};
-use swarmer_plan::spec::task::TaskView;
 use swarmer_plan::spec::views::ListedContainerView;
 use swarmer_plan::upgrade::rolling::UpgradeStep;
 use swarmer_runtime::http_client::escape;
@@ -123,15 +123,15 @@ async fn stopping(
     };
     let filters = escape(&json!({ "node": [label(first, "node.id")] }).to_string());
     let manager = acts.docker(acts.newest(None)?)?;
-    let tasks: Vec<Value> = connect::read(&manager, &format!("/tasks?filters={filters}")).await?;
+    let tasks: Vec<Task> = connect::read(&manager, &format!("/tasks?filters={filters}")).await?;
     let stopping = containers.iter().filter_map(|container| {
         let task = tasks
             .iter()
-            .find(|task| TaskView::of(task).id() == label(container, "task.id"));
-        let stops = task.is_none_or(|task| grace::is_stopped_by_swarm(task, is_drained));
+            .find(|task| task.id() == label(container, "task.id"));
+        let stops = task.is_none_or(|task| task.is_stopped_by_swarm(is_drained));
         stops.then(|| StoppingContainer {
             service: label(container, "service.name").to_owned(),
-            grace: task.map_or(UNKNOWN_GRACE, grace::of_task),
+            grace: task.map_or(UNKNOWN_GRACE, Task::stop_grace_period),
         })
     });
     Ok(stopping.collect())

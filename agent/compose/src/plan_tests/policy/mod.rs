@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde_json::{Value, json};
 use swarmer_plan::policy::resources::files;
 use swarmer_plan::policy::*;
+use swarmer_plan::spec::Spec;
 use swarmer_plan::spec::labels::STACK_LABEL;
 use swarmer_plan::spec::stack::Stack;
 use swarmer_plan::stacks::stack_changes::{StackPlan, service_changes};
@@ -57,7 +58,7 @@ fn shop(keys: &str, sections: &str) -> Stack {
 /// A Swarm in which an operator has deployed the stack `bank`.
 #[derive(Default)]
 struct Swarm {
-    services: BTreeMap<String, Value>,
+    services: BTreeMap<String, Spec>,
     objects: Vec<Object>,
     versions: BTreeMap<Resource, String>,
     owners: Owners,
@@ -93,7 +94,7 @@ impl Swarm {
         });
     }
 
-    fn present(&self, stack: &str) -> BTreeMap<String, Value> {
+    fn present(&self, stack: &str) -> BTreeMap<String, Spec> {
         let mut services = self.services.clone();
         services.retain(|_, spec| spec["Labels"][STACK_LABEL] == stack);
         services

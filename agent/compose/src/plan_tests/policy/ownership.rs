@@ -1,6 +1,7 @@
 //! Sequences of deploys by operators and deployers.
 
 use swarmer_plan::policy::limit_route_tags;
+use swarmer_plan::spec::Service;
 use swarmer_plan::spec::json::container_spec;
 use swarmer_plan::spec::labels::{ALLOWED_NAMES, ALLOWED_ROUTES};
 use swarmer_plan::stacks::stack_changes::Act;
@@ -279,7 +280,12 @@ fn the_allowed_names_change_only_when_the_tasks_are_replaced() {
     let mut swarm = Swarm::new();
     let mut deploy = |keys: &str, is_deployer| {
         let mut stack = shop(keys, "");
-        let present = Vec::from_iter(swarm.services.values().map(|spec| json!({ "Spec": spec })));
+        let present = Vec::from_iter(
+            swarm
+                .services
+                .values()
+                .map(|spec| Service(json!({ "Spec": spec }))),
+        );
         let plan = swarm.plan(&stack);
         limit_service_names(&mut stack, &plan, &present, is_deployer);
         swarm.write(&stack);
@@ -312,7 +318,12 @@ fn t12_a_deployer_s_image_keeps_the_route_tags_that_it_has_and_gets_no_others() 
         ("image: c", Vec::new(), 0),
     ] {
         let mut stack = shop(image, "");
-        let present = Vec::from_iter(swarm.services.values().map(|spec| json!({ "Spec": spec })));
+        let present = Vec::from_iter(
+            swarm
+                .services
+                .values()
+                .map(|spec| Service(json!({ "Spec": spec }))),
+        );
         let mut plan = swarm.plan(&stack);
         limit_route_tags(&mut stack, &mut plan, &present, &catalog, true);
         swarm.write(&stack);

@@ -1,6 +1,7 @@
 //! Container settings, jobs, builds, networks, ports and hosts.
 
 use serde_json::json;
+use swarmer_plan::spec::Spec;
 use swarmer_plan::spec::choices::Host;
 use swarmer_plan::spec::stack::Condition;
 use swarmer_plan::stacks::stack_changes::{Act, service_changes};
@@ -96,7 +97,10 @@ fn a_change_of_security_opt_updates_the_service() {
     let spec = |keys| Case::web(keys).done().at("web", "");
     let old = spec("");
     let new = spec("security_opt: [no-new-privileges]");
-    assert_eq!(service_changes("web", Some(&old), &new).act, Act::Update);
+    assert_eq!(
+        service_changes("web", Some(Spec::from_json(&old)), Spec::from_json(&new)).act,
+        Act::Update
+    );
 }
 
 #[test]

@@ -94,7 +94,8 @@ async fn a_change_during_a_failover_applies_to_the_current_release() {
 async fn a_decision_about_a_half_way_service_is_outdated() {
     let swarm = swarm(half_way(), |_| {});
     let listed = half_way();
-    let written = swarm.engine.update_listed(&listed, &listed["Spec"]).await;
+    let listed = Service(listed);
+    let written = swarm.engine.update_listed(&listed, listed.spec()).await;
     assert!(written.unwrap_err().is_outdated());
     assert_eq!(*swarm.writes.lock(), [second_update()]);
 }

@@ -1,13 +1,12 @@
 //! An operator's changes of one service: scale, stop, start, restart, a new image and rollback.
 
-use serde_json::{Value, json};
+use serde_json::json;
 use swarmer_plan::operations::change_check::{ServiceChange, unstoppable};
 use swarmer_plan::operations::start_check::is_idle;
-use swarmer_plan::spec::job_labels::is_template;
 use swarmer_plan::spec::replicas::Replicas;
-use swarmer_plan::spec::slow_stop::{Writers, differ_in_tasks};
-use swarmer_plan::spec::stopped::{self, MISSING_DATA_LABEL};
-use swarmer_plan::spec::views::{SpecView, spec_of};
+use swarmer_plan::spec::slow_stop::Writers;
+use swarmer_plan::spec::stopped::MISSING_DATA_LABEL;
+use swarmer_plan::spec::{Service, Spec};
 use swarmer_plan::stacks::retired_jobs;
 
 use crate::docker::{Edit, EngineError, LocalEngine};
@@ -30,18 +29,18 @@ impl LocalEngine {
         name: &str,
         change: ServiceChange,
     ) -> Result<(), EngineError> {
-        let mut pinned = Value::Null;
+        let mut pinned = Spec::default();
         match &change {
             ServiceChange::RollBack => return self.roll_back(name, writers).await,
             ServiceChange::Image(image) => {
-                SpecView::set_image(&mut pinned, image.as_str());
+                pinned.set_image(image.as_str());
                 self.pin_image(&mut pinned, None).await;
             }
             _ => {}
         }
         let edited = self.edit_service(name, |found, spec| {
             let edit = apply(name, &change, &pinned, found, spec)?;
-            let replaces_tasks = differ_in_tasks(spec_of(found), spec);
+            let replaces_tasks = found.spec().differs_in_tasks(spec);
             writers.protect(found, spec, replaces_tasks);
             Ok(edit)
         });
@@ -53,15 +52,15 @@ impl LocalEngine {
 fn apply(
     name: &str,
     change: &ServiceChange,
-    pinned: &Value,
-    found: &Value,
-    spec: &mut Value,
+    pinned: &Spec,
+    found: &Service,
+    spec: &mut Spec,
 ) -> Result<Edit, EngineError> {
     let starts_tasks = matches!(
         change,
         ServiceChange::Replicas(1..) | ServiceChange::Restart
     );
-    if starts_tasks && is_template(spec) {
+    if starts_tasks && spec.is_job_template() {
         return Err(EngineError::refused(
             "service update",
             format!(
@@ -80,14 +79,14 @@ fn apply(
     match change {
         ServiceChange::Stop => {
             let replicas = Replicas::of_service(found).map_or(1, |count| count.asked);
-            stopped::stop(spec, replicas);
+            spec.stop(replicas);
         }
-        ServiceChange::Start => stopped::start(spec),
+        ServiceChange::Start => spec.start(),
         ServiceChange::Replicas(count) => {
-            let missing_data = SpecView(spec).labels().get(MISSING_DATA_LABEL).cloned();
-            stopped::start(spec);
-            if let Some(reasons) = missing_data.filter(|_| *count == 0 && is_idle(spec_of(found))) {
-                SpecView::set_label(spec, MISSING_DATA_LABEL, reasons);
+            let missing_data = spec.labels().get(MISSING_DATA_LABEL).cloned();
+            spec.start();
+            if let Some(reasons) = missing_data.filter(|_| *count == 0 && is_idle(found.spec())) {
+                spec.set_label(MISSING_DATA_LABEL, reasons);
             }
             let replicated = spec["Mode"].get_mut("Replicated");
             let replicated = replicated.ok_or_else(|| {
@@ -99,14 +98,12 @@ fn apply(
             *replicated = json!({ "Replicas": count });
         }
         ServiceChange::Image(_) => {
-            SpecView::set_image(spec, SpecView(pinned).image());
+            spec.set_image(pinned.image());
             if let Some(platforms) = pinned.pointer("/TaskTemplate/Placement/Platforms") {
-                SpecView::set_platforms(spec, platforms.clone());
+                spec.set_platforms(platforms.clone());
             }
         }
-        ServiceChange::Restart => {
-            SpecView::set_force_update(spec, SpecView(spec).force_update() + 1)
-        }
+        ServiceChange::Restart => spec.set_force_update(spec.force_update() + 1),
         ServiceChange::RollBack => return Ok(Edit::Skip),
     }
     Ok(Edit::Write)

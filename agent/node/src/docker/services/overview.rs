@@ -6,27 +6,22 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
 
-use serde_json::{Value, json};
 use swarmer_api::swarm::{PublishedPort, ServiceOverview, TaskOverview, Usage};
 use swarmer_core::model::Finding;
 use swarmer_core::state::State;
 use swarmer_plan::deploys::finished::{failure_code, is_finished};
 use swarmer_plan::health::crashes::Crash;
-use swarmer_plan::health::service_health::{Health, Mode, NodeState, Service, Task};
+use swarmer_plan::health::service_health::{self, Health, Mode, NodeState};
 use swarmer_plan::health::{ExitKind, FailedService};
 use swarmer_plan::jobs::job_of;
 use swarmer_plan::spec::image_copy::original;
-use swarmer_plan::spec::job_labels::{CRON_LABEL, is_template};
-use swarmer_plan::spec::job_runs::completions;
-use swarmer_plan::spec::json::{TasksByService, items};
-use swarmer_plan::spec::node::NodeView;
-use swarmer_plan::spec::one_off::{RUN_LABEL, is_never_restarted, is_server};
+use swarmer_plan::spec::job_labels::CRON_LABEL;
+use swarmer_plan::spec::json::TasksByService;
+use swarmer_plan::spec::one_off::RUN_LABEL;
 use swarmer_plan::spec::pins::pinned_by;
 use swarmer_plan::spec::replicas::Replicas;
-use swarmer_plan::spec::slow_stop;
-use swarmer_plan::spec::stopped::is_stopped;
-use swarmer_plan::spec::task::{TaskState, TaskView, is_current, masked_error, qualifies};
-use swarmer_plan::spec::views::{ServiceView, SpecView, spec_of};
+use swarmer_plan::spec::task::TaskState;
+use swarmer_plan::spec::{Node, Service, Spec, Task, slow_stop};
 use swarmer_plan::stacks::retired_jobs::retired_at;
 use swarmer_plan::swarm::{Records, crowded};
 use swarmer_runtime::http_client::Request;
@@ -104,25 +99,25 @@ impl LocalEngine {
         if *settled == Some(hash) {
             return Ok(None);
         }
-        let services = parse_list("service ls", &listings.0)?.into();
-        let tasks = parse_list("service ps", &listings.1)?.into();
-        let nodes = parse_list("node ls", &listings.2)?;
+        let services: Vec<Service> = parse_list("service ls", &listings.0)?;
+        let tasks: Vec<Task> = parse_list("service ps", &listings.1)?;
+        let nodes: Vec<Node> = parse_list("node ls", &listings.2)?;
         let now = clock::unix_millis();
-        let crowded = crowded(&services, &tasks, &json!(nodes), now).into_iter();
+        let crowded = crowded(&services, &tasks, &nodes, now).into_iter();
         let mut problems = ServiceProblems {
             crowded: crowded
                 .map(|(name, node)| format!("{name}={node}"))
                 .collect(),
             ..ServiceProblems::default()
         };
-        let is_recent = |task: &Value| now.saturating_sub(TaskView::of(task).since()) < SETTLING;
-        let is_changing = items(&tasks).any(is_recent);
-        let tasks = TasksByService::new(items(&tasks));
+        let is_recent = |task: &Task| now.saturating_sub(task.since()) < SETTLING;
+        let is_changing = tasks.iter().any(is_recent);
+        let tasks = TasksByService::new(&tasks);
         let nodes = node_states(&nodes, members);
-        for found in items(&services) {
-            let spec = spec_of(found);
-            let name = ServiceView(found).name();
-            if SpecView(spec).has_label(RUN_LABEL) || is_template(spec) {
+        for found in &services {
+            let spec = found.spec();
+            let name = found.name();
+            if spec.has_label(RUN_LABEL) || spec.is_job_template() {
                 continue;
             }
             let mut service = service(found, &tasks, &nodes);
@@ -148,10 +143,9 @@ impl LocalEngine {
                     .of(found)
                     .zip(&service.tasks)
                     .filter_map(|(task, read)| Crash::read(task, &read.node, now));
-                problems.crashes.insert(
-                    name.to_owned(),
-                    (ServiceView(found).id().to_owned(), crashes.collect()),
-                );
+                problems
+                    .crashes
+                    .insert(name.to_owned(), (found.id().to_owned(), crashes.collect()));
             }
         }
         *settled = (problems.failed.is_empty() && !is_changing).then_some(hash);
@@ -165,7 +159,7 @@ impl LocalEngine {
         members: &ClusterNodes,
     ) -> Result<(String, Vec<TaskOverview>), EngineError> {
         let found = self.inspect_service(name).await?;
-        let id = ServiceView(&found).id();
+        let id = found.id();
         let tasks = self.list_tasks(Filter::services(&[id]));
         let (tasks, nodes) = tokio::try_join!(tasks, self.list_nodes(Filter::ALL))?;
         let tasks = TasksByService::new(&tasks);
@@ -177,9 +171,9 @@ impl LocalEngine {
 }
 
 fn overviews(
-    services: &Value,
-    tasks: &[Value],
-    nodes: &[Value],
+    services: &[Service],
+    tasks: &[Task],
+    nodes: &[Node],
     members: &ClusterNodes,
     failing_routes: &[Finding],
     now: u64,
@@ -187,12 +181,12 @@ fn overviews(
     let statuses = statuses(services, tasks, &names(nodes));
     let nodes = node_states(nodes, members);
     let tasks = TasksByService::new(tasks);
-    let by_name = items(services).map(|service| (ServiceView(service).name(), service));
-    let by_name: HashMap<&str, &Value> = by_name.collect();
+    let by_name = services.iter().map(|service| (service.name(), service));
+    let by_name: HashMap<&str, &Service> = by_name.collect();
     let overviews = statuses.into_iter().filter_map(|status| {
         let found = *by_name.get(status.name.as_str())?;
         // The runs of a scheduled job are shown as part of that job.
-        if job_of(spec_of(found)).is_some() {
+        if job_of(found.spec()).is_some() {
             return None;
         }
         let mut service = service(found, &tasks, &nodes);
@@ -202,21 +196,21 @@ fn overviews(
             .find(|finding| finding.subject == status.name);
         service.failing_requests = route.map(|finding| finding.problem.clone());
         let mut verdict = service.verdict(now);
-        if is_finished(spec_of(found)) || retired_at(spec_of(found)).is_some() {
+        if is_finished(found.spec()) || retired_at(found.spec()).is_some() {
             verdict.health = Health::Completed;
             verdict.reason = None;
         }
-        if let Some(failed) = failed_command(spec_of(found)) {
+        if let Some(failed) = failed_command(found.spec()) {
             verdict.health = Health::Failing;
             verdict.reason = Some(failed.reason);
         }
-        if slow_stop::is_within_grace(found, now) {
+        if found.is_within_grace(now) {
             verdict.health = Health::Starting;
             verdict.reason = Some(slow_stop::WAITING.to_owned());
         }
-        let schedule = ServiceView(found).find_label(CRON_LABEL);
+        let schedule = found.find_label(CRON_LABEL);
         if schedule.is_some() {
-            verdict.health = if is_stopped(spec_of(found)) {
+            verdict.health = if found.spec().is_stopped() {
                 Health::Stopped
             } else {
                 Health::Scheduled
@@ -225,7 +219,7 @@ fn overviews(
         }
         let available = || service.tasks.iter().filter(|task| task.is_available());
         let nodes: BTreeSet<String> = available().map(|task| task.node.clone()).collect();
-        let stack = ServiceView(found).spec().stack();
+        let stack = found.spec().stack();
         Some(ServiceOverview {
             status,
             stack: stack.map(str::to_owned),
@@ -244,9 +238,9 @@ fn overviews(
 }
 
 /// A one-off command that has failed has no tasks that would show it.
-fn failed_command(spec: &Value) -> Option<FailedService> {
+fn failed_command(spec: &Spec) -> Option<FailedService> {
     Some(FailedService {
-        service: SpecView(spec).name().to_owned(),
+        service: spec.name().to_owned(),
         kind: ExitKind::NotRestarted,
         reason: format!(
             "it exited with code {}, and has no `restart`. `swarmer why` shows its log, and `swarmer up` runs it again",
@@ -257,8 +251,8 @@ fn failed_command(spec: &Value) -> Option<FailedService> {
 }
 
 /// Unlike the specification, the endpoint has the numbers that Swarm has chosen.
-fn published_ports(service: &Value) -> Vec<PublishedPort> {
-    let ports = ServiceView(service).published_ports();
+fn published_ports(service: &Service) -> Vec<PublishedPort> {
+    let ports = service.published_ports();
     let ports = ports.map(|port| PublishedPort {
         published: port.published(),
         target: port.target(),
@@ -269,16 +263,16 @@ fn published_ports(service: &Value) -> Vec<PublishedPort> {
 }
 
 /// The name, state and description of each node, by its ID in the Swarm.
-type NodeStates<'n> = HashMap<&'n str, (&'n str, NodeState, &'n Value)>;
+type NodeStates<'n> = HashMap<&'n str, (&'n str, NodeState, &'n Node)>;
 
-fn node_states<'n>(nodes: &'n [Value], members: &'n ClusterNodes) -> NodeStates<'n> {
+fn node_states<'n>(nodes: &'n [Node], members: &'n ClusterNodes) -> NodeStates<'n> {
     let hostnames = names(nodes);
     let states = nodes.iter().filter_map(|node| {
-        let id = Some(NodeView(node).id()).filter(|id| !id.is_empty())?;
+        let id = Some(node.id()).filter(|id| !id.is_empty())?;
         let member = members.get(id);
-        let state = if NodeView(node).is_down() || member.is_some_and(|member| member.unreachable) {
+        let state = if node.is_down() || member.is_some_and(|member| member.unreachable) {
             NodeState::Unreachable
-        } else if NodeView(node).is_drained() {
+        } else if node.is_drained() {
             NodeState::Drained
         } else {
             NodeState::Ready
@@ -290,9 +284,13 @@ fn node_states<'n>(nodes: &'n [Value], members: &'n ClusterNodes) -> NodeStates<
     states.collect()
 }
 
-fn service(found: &Value, tasks: &TasksByService<'_>, nodes: &NodeStates<'_>) -> Service {
-    let spec = ServiceView(found).spec();
-    let (mode, replicas) = if let Some(count) = completions(spec.0) {
+fn service(
+    found: &Service,
+    tasks: &TasksByService<'_>,
+    nodes: &NodeStates<'_>,
+) -> service_health::Service {
+    let spec = found.spec();
+    let (mode, replicas) = if let Some(count) = spec.completions() {
         (Mode::ReplicatedJob, Some(count))
     } else if spec.is_global_job() {
         (Mode::GlobalJob, None)
@@ -302,43 +300,42 @@ fn service(found: &Value, tasks: &TasksByService<'_>, nodes: &NodeStates<'_>) ->
         (Mode::Replicated, spec.replicas())
     };
     let own = tasks.of(found).map(|listed| task(listed, found, nodes));
-    Service {
+    service_health::Service {
         mode,
         replicas: replicas.unwrap_or(1),
-        update: ServiceView(found).update_state().to_owned(),
+        update: found.update_state().to_owned(),
         tasks: own.collect(),
-        is_never_restarted: is_never_restarted(spec_of(found)),
-        is_server: is_server(spec_of(found)),
+        is_never_restarted: found.spec().is_never_restarted(),
+        is_server: found.spec().is_server(),
         failing_requests: None,
     }
 }
 
-fn task(found: &Value, service: &Value, nodes: &NodeStates<'_>) -> Task {
-    let task = TaskView::of(found);
+fn task(task: &Task, service: &Service, nodes: &NodeStates<'_>) -> service_health::Task {
     let id = task.node_id();
     let (node, mut node_state, description) = match nodes.get(id) {
         Some(known) => *known,
-        None if id.is_empty() => ("", NodeState::Ready, &Value::Null),
+        None if id.is_empty() => ("", NodeState::Ready, Node::MISSING),
         // A node that is not listed was removed from the Swarm.
-        None => (id, NodeState::Unreachable, &Value::Null),
+        None => (id, NodeState::Unreachable, Node::MISSING),
     };
     let is_pinned = (task.template().constraints()).any(|text| pinned_by(text).is_some());
     // A global service needs no task on a node that no longer meets its constraints, such as a promoted worker.
-    let is_excluded = !is_pinned && !description.is_null() && !qualifies(description, service);
-    if is_excluded && node_state == NodeState::Ready && ServiceView(service).spec().is_global() {
+    let is_excluded = !is_pinned && !description.is_null() && !description.qualifies(service);
+    if is_excluded && node_state == NodeState::Ready && service.spec().is_global() {
         node_state = NodeState::Drained;
     }
     let state = task.state_name();
     let is_complete = task.state() == TaskState::Complete;
-    let error = Some(masked_error(found)).filter(|error| !error.is_empty() && !is_complete);
-    Task {
+    let error = Some(task.masked_error()).filter(|error| !error.is_empty() && !is_complete);
+    service_health::Task {
         id: task.id().to_owned(),
         slot: task.slot(),
         node: node.to_owned(),
         node_state,
         state: state.to_owned(),
         desired_state: task.desired_state_name().to_owned(),
-        up_to_date: is_current(found, description, service),
+        up_to_date: task.is_current(description, service),
         created: task.created(),
         since: task.since(),
         image: original(task.container().image()),
@@ -347,7 +344,7 @@ fn task(found: &Value, service: &Value, nodes: &NodeStates<'_>) -> Task {
     }
 }
 
-fn task_overview(task: Task, current: bool) -> TaskOverview {
+fn task_overview(task: service_health::Task, current: bool) -> TaskOverview {
     // Docker keeps the last state that a dead node has reported.
     let is_unknown =
         task.node_state == NodeState::Unreachable && task.state() == TaskState::Running;
@@ -370,27 +367,37 @@ fn task_overview(task: Task, current: bool) -> TaskOverview {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use serde_json::{Value, json};
     use swarmer_plan::spec::json::unix_millis;
     use swarmer_plan::spec::labels::STACK_LABEL;
 
     const NOW: &str = "2026-01-01T00:01:00.5Z";
 
-    fn docker_task(second: u32, desired: &str, state: &str, spec: &Value) -> Value {
+    fn docker_task(second: u32, desired: &str, state: &str, spec: &Value) -> Task {
         let time = format!("2026-01-01T00:00:{second}.123456789Z");
         let error = (state == "failed").then_some("task: non-zero exit (1)");
-        json!({
+        Task(json!({
             "ID": time, "ServiceID": "s", "Slot": 1, "NodeID": "n", "CreatedAt": time,
             "Version": { "Index": second }, "DesiredState": desired, "Spec": spec,
             "Status": { "State": state, "Timestamp": time, "Err": error },
-        })
+        }))
     }
 
-    fn overview(service: &Value, tasks: &[Value], unreachable: bool) -> ServiceOverview {
-        let nodes = [json!({ "ID": "n", "Description": { "Hostname": "ip-10-0-0-4" } })];
+    fn overview(service: &Service, tasks: &[Task], unreachable: bool) -> ServiceOverview {
+        let nodes = [Node(
+            json!({ "ID": "n", "Description": { "Hostname": "ip-10-0-0-4" } }),
+        )];
         let name = "w1".to_owned();
         let members = [("n".to_owned(), ClusterNode { name, unreachable })].into();
         let now = unix_millis(&json!(NOW));
-        let all = overviews(&json!([service]), tasks, &nodes, &members, &[], now);
+        let all = overviews(
+            std::slice::from_ref(service),
+            tasks,
+            &nodes,
+            &members,
+            &[],
+            now,
+        );
         all.unwrap().remove(0)
     }
 
@@ -400,10 +407,10 @@ mod tests {
             |test: &str| json!({ "ContainerSpec": { "Healthcheck": { "Test": [test] } } });
         let mut template = version("new");
         template["Runtime"] = json!("container");
-        let service = json!({ "ID": "s", "Spec": {
+        let service = Service(json!({ "ID": "s", "Spec": {
             "Name": "shop_web", "Labels": { STACK_LABEL: "shop" },
             "Mode": { "Replicated": { "Replicas": 1 } }, "TaskTemplate": template,
-        }});
+        }}));
         let tasks = |failed: &str| {
             [
                 docker_task(50, "shutdown", "failed", &version(failed)),
@@ -427,10 +434,10 @@ mod tests {
     #[test]
     fn a_task_that_survives_a_change_of_placement_keeps_its_restarts() {
         let restarts = |constraint: &str| {
-            let service = json!({ "ID": "s", "Spec": {
+            let service = Service(json!({ "ID": "s", "Spec": {
                 "Name": "shop_db", "Mode": { "Replicated": { "Replicas": 1 } },
                 "TaskTemplate": { "Placement": { "Constraints": [constraint] } },
-            }});
+            }}));
             let tasks = [
                 docker_task(50, "shutdown", "failed", &json!({})),
                 docker_task(59, "running", "running", &json!({})),
@@ -444,15 +451,15 @@ mod tests {
     #[test]
     fn a_global_service_needs_no_task_on_a_node_that_has_left_its_constraints() {
         let template = json!({ "Placement": { "Constraints": ["node.role == worker"] } });
-        let services = json!([{ "ID": "s", "Spec": {
+        let services = vec![Service(json!({ "ID": "s", "Spec": {
             "Name": "logs", "Mode": { "Global": {} }, "TaskTemplate": template,
-        }}]);
+        }}))];
         let mut ended = docker_task(10, "shutdown", "rejected", &template);
         ended["NodeID"] = json!("new");
         let tasks = [ended, docker_task(20, "running", "running", &template)];
         for (role, expected) in [("manager", Health::Healthy), ("worker", Health::Failing)] {
             let nodes = [("n", "worker"), ("new", role)];
-            let nodes = nodes.map(|(id, role)| json!({ "ID": id, "Spec": { "Role": role } }));
+            let nodes = nodes.map(|(id, role)| Node(json!({ "ID": id, "Spec": { "Role": role } })));
             let now = unix_millis(&json!(NOW));
             let all = overviews(&services, &tasks, &nodes, &ClusterNodes::new(), &[], now);
             assert_eq!(all.unwrap()[0].health, expected, "{role}");
@@ -461,10 +468,10 @@ mod tests {
 
     #[test]
     fn the_first_run_of_a_job_has_no_index() {
-        let mut job = json!({
+        let mut job = Service(json!({
             "ID": "s", "JobStatus": { "JobIteration": {} },
             "Spec": { "Name": "migrate", "Mode": { "ReplicatedJob": { "TotalCompletions": 1 } } },
-        });
+        }));
         let first = docker_task(10, "complete", "complete", &json!({}));
         let mut second = docker_task(20, "shutdown", "failed", &json!({}));
         second["JobIteration"] = json!({ "Index": 1 });

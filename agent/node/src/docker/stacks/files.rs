@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use serde_json::{Value, json};
 use swarmer_plan::spec::labels::STACK_LABEL;
 use swarmer_plan::spec::stack::StackFile;
-use swarmer_plan::spec::views::{FileView, SpecView, spec_of};
+use swarmer_plan::spec::views::FileView;
 use swarmer_runtime::http_client::Request;
 
 use super::super::error::EngineError;
@@ -97,7 +97,7 @@ impl LocalEngine {
         if let (FileKind::Config, Some(known)) = (kind, FileView(present).data()) {
             return Ok(known == content);
         }
-        let mut spec = spec_of(present).clone();
+        let mut spec = present["Spec"].clone();
         spec["Data"] = json!(content);
         let id = FileView(present).id();
         let path = format!("{}/{id}/update?version=1", kind.path());
@@ -122,8 +122,8 @@ impl LocalEngine {
             let mut spec = file.spec.clone();
             spec["Data"] = json!(base64(&file.content));
             if place.name != *name {
-                SpecView::set_name(&mut spec, place.name.as_str());
-                SpecView::set_label(&mut spec, VERSION_OF, name.as_str());
+                spec["Name"] = place.name.as_str().into();
+                spec["Labels"][VERSION_OF] = name.as_str().into();
             }
             let path = format!("{}/create", kind.path());
             let made = self.post("config create", &path, &spec).await?;

@@ -11,7 +11,8 @@ use swarmer_plan::deploys::project::{Command, is_in_cluster_registry};
 use swarmer_plan::outbound::Obstacle;
 use swarmer_plan::spec::labels::IMAGE_LABEL;
 use swarmer_plan::spec::stack::Stack;
-use swarmer_plan::spec::views::{InfoView, SpecView, spec_of};
+use swarmer_plan::spec::views::InfoView;
+use swarmer_plan::spec::{Node, Service, Spec};
 use swarmer_plan::stacks::stack_changes::{StackPlan, StackProblem};
 use swarmer_plan::volumes::declared_volumes;
 
@@ -30,11 +31,11 @@ impl LocalEngine {
         options: &StackOptions,
         plan: &mut StackPlan,
     ) {
-        let is_asked = |(name, spec): &(&String, &mut Value)| {
+        let is_asked = |(name, spec): &(&String, &mut Spec)| {
             let stays = found
                 .service(name)
-                .is_some_and(|service| *spec_of(service) == **spec);
-            let image = SpecView(spec).image();
+                .is_some_and(|service| *service.spec() == **spec);
+            let image = spec.image();
             // The executor of a deploy keeps the digest that the plan has resolved.
             let is_known = options.context.may_continue.is_some() && image.contains('@');
             // The image of an earlier deploy may be gone from its registry.
@@ -44,15 +45,15 @@ impl LocalEngine {
         };
         let asked = stack.services.iter_mut().filter(is_asked);
         let pinned = asked.map(async |(name, spec)| {
-            let present = found.service(name).map(spec_of);
+            let present = found.service(name).map(Service::spec);
             if keeps_image(name, spec, present, options) {
                 keep_digest(spec, present);
                 return (name, spec, None);
             }
             if present.is_none() && keeps_digests(name, spec, options) {
-                let tagged = with_tag(SpecView(spec).image());
+                let tagged = with_tag(spec.image());
                 if let Some(image) = options.context.earlier_images.find(name, &tagged) {
-                    SpecView::set_image(spec, image);
+                    spec.set_image(image);
                 }
             }
             let failure = self.resolve(spec, present, options.login(spec)).await;
@@ -61,7 +62,7 @@ impl LocalEngine {
         let pinned = stream::iter(Vec::from_iter(pinned)).buffered(super::AT_ONCE);
         let pinned: Vec<_> = pinned.collect().await;
         for (name, spec, failure) in pinned {
-            let host = registry_of(SpecView(spec).label(IMAGE_LABEL));
+            let host = registry_of(spec.label(IMAGE_LABEL));
             if options.logins.contains_key(host) {
                 plan.logins.insert(host.to_owned());
             }
@@ -84,15 +85,15 @@ impl LocalEngine {
     /// Pins the image to its digest. If the registry does not provide it, the running service's digest stays.
     async fn resolve(
         &self,
-        spec: &mut Value,
-        present: Option<&Value>,
+        spec: &mut Spec,
+        present: Option<&Spec>,
         login: Option<&str>,
     ) -> Option<Failure> {
         let why = self.pin_image(spec, login).await?.reason();
-        let image = SpecView(spec).image().to_owned();
+        let image = spec.image().to_owned();
         let mut is_missing = is_missing(&image, &why, login.is_some());
         keep_digest(spec, present);
-        if is_missing && SpecView(spec).image() != image {
+        if is_missing && spec.image() != image {
             // The tag was deleted, but nodes pull by digest, which the registry may still have.
             is_missing = self.pin_image(&mut spec.clone(), login).await.is_some();
         }
@@ -130,10 +131,9 @@ impl LocalEngine {
     }
 
     /// The Swarm's nodes as Docker lists them, and the Swarm as Docker inspects it.
-    pub async fn nodes_and_swarm(&self) -> Result<(Value, Value), EngineError> {
+    pub async fn nodes_and_swarm(&self) -> Result<(Vec<Node>, Value), EngineError> {
         let swarm = self.get("swarm inspect", "/swarm");
-        let (nodes, swarm) = tokio::try_join!(self.list_nodes(Filter::ALL), swarm)?;
-        Ok((nodes.into(), swarm))
+        tokio::try_join!(self.list_nodes(Filter::ALL), swarm)
     }
 }
 
@@ -158,7 +158,7 @@ impl Failure {
         )
     }
 
-    fn problem(&self, service: &str, spec: &Value, options: &StackOptions) -> StackProblem {
+    fn problem(&self, service: &str, spec: &Spec, options: &StackOptions) -> StackProblem {
         let Self { image, why, .. } = self;
         let has_login = options.login(spec).is_some();
         if self.is_missing && options.context.back.is_none() {
@@ -233,28 +233,28 @@ fn is_missing(image: &str, why: &str, has_login: bool) -> bool {
 
 /// Like `docker compose up`, `swarmer up` does not follow a tag that has moved. The cluster's own registry
 /// corresponds to Compose's local images, and is always asked.
-fn keeps_digests(name: &str, spec: &Value, options: &StackOptions) -> bool {
+fn keeps_digests(name: &str, spec: &Spec, options: &StackOptions) -> bool {
     options.command == Command::Up
         && options.context.back.is_none()
         && !options.context.pull.contains(name)
-        && !is_in_cluster_registry(SpecView(spec).label(IMAGE_LABEL))
+        && !is_in_cluster_registry(spec.label(IMAGE_LABEL))
 }
 
 /// A tag that a service already runs is not looked up, so `swarmer up` needs no Internet.
-fn keeps_image(name: &str, spec: &Value, present: Option<&Value>, options: &StackOptions) -> bool {
-    let image = SpecView(spec).find_label(IMAGE_LABEL);
+fn keeps_image(name: &str, spec: &Spec, present: Option<&Spec>, options: &StackOptions) -> bool {
+    let image = spec.find_label(IMAGE_LABEL);
     keeps_digests(name, spec, options)
-        && present.is_some_and(|present| SpecView(present).find_label(IMAGE_LABEL) == image)
+        && present.is_some_and(|present| present.find_label(IMAGE_LABEL) == image)
 }
 
 /// Keeps the digest and platforms of the running service, if its image name has not changed.
-fn keep_digest(spec: &mut Value, present: Option<&Value>) {
-    let Some(present) = present.map(SpecView) else {
+fn keep_digest(spec: &mut Spec, present: Option<&Spec>) {
+    let Some(present) = present else {
         return;
     };
-    if present.find_label(IMAGE_LABEL) == SpecView(spec).find_label(IMAGE_LABEL) {
-        SpecView::set_image(spec, present.image());
-        SpecView::set_platforms(spec, present.platforms().clone());
+    if present.find_label(IMAGE_LABEL) == spec.find_label(IMAGE_LABEL) {
+        spec.set_image(present.image());
+        spec.set_platforms(present.platforms().clone());
     }
 }
 

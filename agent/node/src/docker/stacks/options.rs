@@ -5,15 +5,14 @@ use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
 use swarmer_core::config::Secret;
 use swarmer_plan::deploys::earlier_images::EarlierImages;
 use swarmer_plan::deploys::project::{Command, Settings};
 use swarmer_plan::image_copies::KeptImages;
 use swarmer_plan::network::encryption::OverlayDefaults;
 use swarmer_plan::policy::Admission;
+use swarmer_plan::spec::Spec;
 use swarmer_plan::spec::stack::Stack;
-use swarmer_plan::spec::views::SpecView;
 use swarmer_plan::stacks::objects::Strictness;
 use swarmer_plan::stacks::stack_changes::changes_mode;
 
@@ -125,13 +124,13 @@ impl StackOptions {
     }
 
     /// Whether the service is removed and created again. `swarmer deploy` refuses a change of mode instead.
-    pub(in crate::docker) fn recreates(&self, present: Option<&Value>, wanted: &Value) -> bool {
+    pub(in crate::docker) fn recreates(&self, present: Option<&Spec>, wanted: &Spec) -> bool {
         self.command == Command::Up && present.is_some_and(|present| changes_mode(present, wanted))
     }
 
-    pub(crate) fn login(&self, spec: &Value) -> Option<&str> {
-        let image = SpecView(spec).image();
-        let is_withheld = self.withheld_logins.contains(SpecView(spec).name());
+    pub(crate) fn login(&self, spec: &Spec) -> Option<&str> {
+        let image = spec.image();
+        let is_withheld = self.withheld_logins.contains(spec.name());
         let login = self.logins.get(registry_of(image)).filter(|_| !is_withheld);
         login.map(Secret::expose)
     }

@@ -1,14 +1,11 @@
 //! Finds the problems of a stack that can be seen without asking Docker to validate it.
 
-use serde_json::Value;
 use swarmer_plan::policy::side_effects::side_effects;
 use swarmer_plan::spec::json::{container_spec, items, string};
-use swarmer_plan::spec::node::NodeView;
 use swarmer_plan::spec::pins::ServiceVolumes;
-use swarmer_plan::spec::placement::unmet;
 use swarmer_plan::spec::stack::Stack;
-use swarmer_plan::spec::stopped::is_stopped;
-use swarmer_plan::spec::views::{NetworkView, SpecView, spec_of};
+use swarmer_plan::spec::views::NetworkView;
+use swarmer_plan::spec::{Service, Spec};
 use swarmer_plan::stacks::objects::other_writers;
 use swarmer_plan::stacks::stack_changes::StackProblem;
 use swarmer_plan::volumes;
@@ -46,7 +43,7 @@ pub(in crate::docker) fn problems(
         }
         for port in wanted_ports(spec) {
             let mut others = stack.services.iter().filter(|(other, _)| *other > name);
-            let takes = |other: &Value| {
+            let takes = |other: &Spec| {
                 let mut ports = wanted_ports(other).into_iter();
                 ports.any(|theirs| theirs.0 == port.0 && !(theirs.1 && port.1))
             };
@@ -92,9 +89,9 @@ pub(in crate::docker) fn problems(
 }
 
 fn unmet_constraints(stack: &Stack, found: &Found, options: &StackOptions) -> Vec<StackProblem> {
-    let started = stack.services.iter().filter(|(_, spec)| !is_stopped(spec));
+    let started = stack.services.iter().filter(|(_, spec)| !spec.is_stopped());
     let unmet = started.filter_map(|(name, spec)| {
-        let unmet = unmet(spec, &found.nodes)?;
+        let unmet = spec.unmet_constraints(&found.nodes)?;
         Some(StackProblem {
             fails: options.context.back.is_some(), service: Some(name.clone()),
             ..StackProblem::warning(StackProblem::PLACEMENT_UNMET, format!(
@@ -111,7 +108,7 @@ fn late_ports(stack: &Stack, found: &Found) -> Vec<StackProblem> {
     for (giver, conditions) in &stack.depends_on {
         let held = found
             .service(giver)
-            .map(|service| wanted_ports(spec_of(service)));
+            .map(|service| wanted_ports(service.spec()));
         let takers = stack.services.iter().filter(|(taker, _)| {
             let own = stack.depends_on.get(*taker);
             !conditions.is_empty()
@@ -134,34 +131,31 @@ fn late_ports(stack: &Stack, found: &Found) -> Vec<StackProblem> {
 }
 
 /// What it publishes, and whether only on the nodes that run it: then the scheduler keeps services apart.
-fn wanted_ports(spec: &Value) -> Vec<(PublishedPort, bool)> {
-    let ports = SpecView(spec).ports();
+fn wanted_ports(spec: &Spec) -> Vec<(PublishedPort, bool)> {
+    let ports = spec.ports();
     let ports = ports.filter_map(|port| Some((published(port)?, port.is_host_mode())));
     ports.collect()
 }
 
-pub(in crate::docker) fn ports(spec: &Value) -> Vec<PublishedPort> {
+pub(in crate::docker) fn ports(spec: &Spec) -> Vec<PublishedPort> {
     let ports = wanted_ports(spec).into_iter();
     ports.map(|(port, _)| port).collect()
 }
 
 /// Swarm starts a task only where the memory that it reserves is free.
 fn memory(stack: &Stack, found: &Found) -> Option<StackProblem> {
-    let active = items(&found.nodes)
-        .map(NodeView)
-        .filter(|node| node.is_schedulable());
+    let active = found.nodes.iter().filter(|node| node.is_schedulable());
     let sizes = active.map(|node| node.resources().memory());
     let sizes: Vec<u64> = sizes.filter(|size| *size > 0).collect();
-    let reserved = |spec: &Value| {
-        let spec = SpecView(spec);
+    let reserved = |spec: &Spec| {
         let count = spec.replicas_or_one().unwrap_or(sizes.len() as u64);
         spec.template()
             .reservations()
             .memory()
             .saturating_mul(count)
     };
-    let others = found.services.iter().map(spec_of);
-    let others = others.filter(|spec| !stack.services.contains_key(SpecView(spec).name()));
+    let others = found.services.iter().map(Service::spec);
+    let others = others.filter(|spec| !stack.services.contains_key(spec.name()));
     let needed: u64 = others.chain(stack.services.values()).map(reserved).sum();
     let has: u64 = sizes.iter().sum();
     let own: u64 = stack.services.values().map(reserved).sum();

@@ -2,6 +2,7 @@
 
 use std::time::{Duration, Instant};
 
+use serde_json::Value;
 use swarmer_plan::spec::labels::STACK_LABEL;
 use swarmer_runtime::http_client::{Request, escape_path};
 use swarmer_runtime::task::clock;
@@ -31,7 +32,7 @@ impl LocalEngine {
             if kind == "configs" {
                 self.remove_runs(name).await?;
             }
-            let all = self
+            let all: Vec<Value> = self
                 .get_all(act, &format!("/{kind}?filters={filter}"))
                 .await?;
             let deadline = clock::now() + TASKS_ARE_RELEASED;

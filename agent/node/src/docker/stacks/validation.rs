@@ -1,7 +1,8 @@
 //! Asks the engine whether a service is possible, without effect: Docker knows best what it refuses.
 
 use serde_json::{Value, json};
-use swarmer_plan::spec::views::{AttachmentView, PortView, ServiceView};
+use swarmer_plan::spec::views::{AttachmentView, PortView};
+use swarmer_plan::spec::{Service, Spec};
 use swarmer_runtime::http_client::{Request, escape_path};
 
 use super::super::error::{EngineError, plain_reason};
@@ -27,14 +28,14 @@ impl LocalEngine {
     /// Why Docker would refuse the service; `None`: it would take it. `present`: as it is now.
     pub(in crate::docker) async fn refusal(
         &self,
-        present: Option<&Value>,
-        wanted: &Value,
+        present: Option<&Service>,
+        wanted: &Spec,
         later: &Later<'_>,
     ) -> Result<Option<String>, EngineError> {
         let mut spec = without(wanted, later);
         let path = match present {
             Some(present) => {
-                let id = escape_path(ServiceView(present).id());
+                let id = escape_path(present.id());
                 format!("/services/{id}/update?version={OLD}")
             }
             None => {
@@ -65,7 +66,7 @@ impl LocalEngine {
     }
 }
 
-fn without(wanted: &Value, later: &Later<'_>) -> Value {
+fn without(wanted: &Spec, later: &Later<'_>) -> Spec {
     let mut spec = wanted.clone();
     let mut keep = |path: &str, is_there: &dyn Fn(&Value) -> bool| {
         let list = spec.pointer_mut(path).and_then(Value::as_array_mut);
@@ -100,7 +101,7 @@ mod tests {
 
     #[test]
     fn the_question_leaves_out_what_is_yet_to_come() {
-        let wanted = json!({
+        let wanted = Spec(json!({
             "TaskTemplate": {
                 "Networks": [{ "Target": "shop_new" }, { "Target": "outside" }],
                 "ContainerSpec": { "Configs": [{ "ConfigID": null }, { "ConfigID": "c" }] },
@@ -108,7 +109,7 @@ mod tests {
             "EndpointSpec": { "Ports": [
                 { "PublishedPort": 80 }, { "PublishedPort": 80, "Protocol": "udp" }, { "TargetPort": 1 },
             ] },
-        });
+        }));
         let later = Later {
             networks: vec!["shop_new"],
             ports: vec![(80, "tcp".to_owned())],

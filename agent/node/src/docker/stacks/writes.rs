@@ -7,13 +7,11 @@ use serde_json::{Value, json};
 use swarmer_plan::deploys::finished::{has_finished_meanwhile, set_finished};
 use swarmer_plan::deploys::project::Command;
 use swarmer_plan::policy::repository;
-use swarmer_plan::spec::grace;
-use swarmer_plan::spec::host_data::{host_directories, uses_any};
 use swarmer_plan::spec::labels::STACK_LABEL;
 use swarmer_plan::spec::one_off::is_run;
 use swarmer_plan::spec::stack::Stack;
-use swarmer_plan::spec::task::TaskView;
-use swarmer_plan::spec::views::{NetworkView, ServiceView, SpecView, spec_of};
+use swarmer_plan::spec::views::NetworkView;
+use swarmer_plan::spec::{Service, Spec, Task};
 use swarmer_plan::stacks::rollback::{jobs, volumes};
 use swarmer_plan::stacks::stack_changes::Act;
 use swarmer_runtime::http_client::{Request, escape_path};
@@ -84,8 +82,8 @@ impl LocalEngine {
         self.create_files(FileKind::Secret, &stack.secrets, secrets)
             .await?;
         for obsolete in found.of_stack(&stack.name) {
-            let name = ServiceView(obsolete).name();
-            let is_due = is_last || is_in_the_way(spec_of(obsolete), stack, services);
+            let name = obsolete.name();
+            let is_due = is_last || is_in_the_way(obsolete.spec(), stack, services);
             if is_due && options.removes(name) && !stack.services.contains_key(name) {
                 self.remove_listed(obsolete, options).await?;
             }
@@ -105,20 +103,20 @@ impl LocalEngine {
     /// Removes a service by its ID, because a newer deploy may have created another service of the same name.
     async fn remove_listed(
         &self,
-        service: &Value,
+        service: &Service,
         options: &StackOptions,
     ) -> Result<(), EngineError> {
         options.may_write().await?;
-        let path = format!("/services/{}", escape_path(ServiceView(service).id()));
+        let path = format!("/services/{}", escape_path(service.id()));
         match self.ask("service rm", Request::delete(&path)).await {
-            Ok(_) => tracing::info!(service = ServiceView(service).name(), "removed a service"),
+            Ok(_) => tracing::info!(service = service.name(), "removed a service"),
             Err(EngineError::Api { status: 404, .. }) => {}
             Err(error) => return Err(error),
         }
         // A renamed database must not start on the volume while its former container still writes to it.
-        if options.command == Command::Up && volumes(spec_of(service)).next().is_some() {
-            let stack = ServiceView(service).label(STACK_LABEL);
-            self.wait_for_removed_tasks(stack, Some(ServiceView(service).id()))
+        if options.command == Command::Up && volumes(service.spec()).next().is_some() {
+            let stack = service.label(STACK_LABEL);
+            self.wait_for_removed_tasks(stack, Some(service.id()))
                 .await?;
         }
         Ok(())
@@ -134,11 +132,10 @@ impl LocalEngine {
         let begun = clock::now();
         loop {
             let tasks = self.list_tasks(Filter::stack(stack)).await?;
-            let may_run = |task: &Value| {
-                let task = TaskView::of(task);
+            let may_run = |task: &Task| {
                 service.is_none_or(|id| task.service_id() == id)
                     && task.state().is_started()
-                    && begun.elapsed() < grace::of_task(task.json) + AFTER_GRACE
+                    && begun.elapsed() < task.stop_grace_period() + AFTER_GRACE
             };
             if !tasks.iter().any(may_run) {
                 return Ok(());
@@ -150,10 +147,10 @@ impl LocalEngine {
     /// Marks an observed service as finished. Returns `false` if the service has changed since the observation.
     pub async fn finish_service(
         &self,
-        service: &Value,
+        service: &Service,
         failure_code: Option<i64>,
     ) -> Result<bool, EngineError> {
-        let mut spec = spec_of(service).clone();
+        let mut spec = service.spec().clone();
         set_finished(&mut spec, failure_code);
         match self.update_listed(service, &spec).await {
             Err(error) if error.is_outdated() => Ok(false),
@@ -181,7 +178,7 @@ impl LocalEngine {
         options: &StackOptions,
     ) -> Result<(), EngineError> {
         let mut spec = stack.networks.get(name).cloned().unwrap_or_default();
-        SpecView::set_name(&mut spec, name);
+        spec["Name"] = name.into();
         options.context.overlay.apply(&mut spec);
         match self.post("network create", "/networks/create", &spec).await {
             Ok(_) => tracing::info!(stack = stack.name, network = name, "created a network"),
@@ -202,51 +199,50 @@ impl LocalEngine {
         let mut spec = stack.services.get(name).cloned().unwrap_or_default();
         refer(&mut spec, &found.files);
         let mut planned = found.service(name);
-        if let Some(old) =
-            planned.take_if(|service| options.recreates(Some(spec_of(service)), &spec))
+        if let Some(old) = planned.take_if(|service| options.recreates(Some(service.spec()), &spec))
         {
             self.remove_listed(old, options).await?;
         }
         // Swarm would send the stored login, which may be an operator's, to whichever registry the image names.
-        let source = |spec: &Value| repository(SpecView(spec).image());
+        let source = |spec: &Spec| repository(spec.image());
         let drops_login = options.by_deployer
-            && planned.is_some_and(|service| source(spec_of(service)) != source(&spec));
+            && planned.is_some_and(|service| source(service.spec()) != source(&spec));
         let login = options.login(&spec).or(drops_login.then_some(NO_LOGIN));
         let mut image = options.context.copies.get(name).map(|copy| json!(copy));
-        let mut present = Value::Null;
+        let mut present = Service::default();
         let mut replaces_tasks = false;
         let (act, path) = match planned {
             None => ("service create", "/services/create".to_owned()),
             Some(planned) => {
-                present = self.editable_service(ServiceView(planned).id()).await?;
-                let forced = ServiceView(&present).spec().force_update();
+                present = self.editable_service(planned.id()).await?;
+                let forced = present.spec().force_update();
                 let retry = options.retries.get(name);
                 let wanted = forced.max(retry.copied().unwrap_or(0));
                 // Any update runs a job again, and an earlier attempt may have been written after all.
                 let changes = found.changes(stack, name, &present);
                 let is_done =
-                    has_finished_meanwhile(spec_of(&present), &spec) && !changes.replaces_tasks();
-                let resumes = options.context.resumed.contains(name)
-                    && ServiceView(&present).update_state() == "paused";
+                    has_finished_meanwhile(present.spec(), &spec) && !changes.replaces_tasks();
+                let resumes =
+                    options.context.resumed.contains(name) && present.update_state() == "paused";
                 if wanted == forced && (changes.act == Act::Keep && !resumes || is_done) {
                     return Ok(());
                 }
                 // Swarm replaces the tasks even if their template only has another order, or spells out a default.
                 if wanted == forced && !changes.replaces_tasks() {
                     let lasting = lasting_spec(&present);
-                    SpecView::set_template(&mut spec, SpecView(&lasting).template().0.clone());
+                    spec.set_template(lasting.template().0.clone());
                 }
                 // Changing between an image and its copy must not be the only reason for a restart.
                 replaces_tasks = wanted != forced || changes.restarts_tasks();
                 if !replaces_tasks {
-                    image = Some(SpecView(&lasting_spec(&present)).image().into());
+                    image = Some(lasting_spec(&present).image().into());
                 }
-                SpecView::set_force_update(&mut spec, wanted);
+                spec.set_force_update(wanted);
                 ("service update", update_path(&present, ""))
             }
         };
         if let Some(image) = image {
-            SpecView::set_image(&mut spec, image);
+            spec.set_image(image);
         }
         if !is_run(name) {
             self.writers(&spec)
@@ -305,7 +301,7 @@ impl LocalEngine {
 }
 
 /// Whether an obsolete service holds a port that one of `services` needs, or a volume that one of them takes over.
-fn is_in_the_way(obsolete: &Value, stack: &Stack, services: &BTreeSet<String>) -> bool {
+fn is_in_the_way(obsolete: &Spec, stack: &Stack, services: &BTreeSet<String>) -> bool {
     let held = ports(obsolete);
     let jobs = jobs(stack);
     let mut written = stack
@@ -316,7 +312,8 @@ fn is_in_the_way(obsolete: &Value, stack: &Stack, services: &BTreeSet<String>) -
         let is_shared = |volume: &str| volumes(obsolete).any(|other| other == volume);
         ports(spec).iter().any(|port| held.contains(port))
             || !jobs.contains(name)
-                && (volumes(spec).any(is_shared) || uses_any(spec, &host_directories(obsolete)))
+                && (volumes(spec).any(is_shared)
+                    || spec.uses_any_directory(&obsolete.host_directories()))
     })
 }
 
@@ -330,7 +327,7 @@ fn in_order<'s>(
     let freed = found.freed(stack, options);
     let mut names: Vec<&str> = services.iter().map(String::as_str).collect();
     names.sort_by_cached_key(|name| match found.service(name) {
-        Some(one) if ports(spec_of(one)).iter().any(|port| freed.contains(port)) => 0,
+        Some(one) if ports(one.spec()).iter().any(|port| freed.contains(port)) => 0,
         Some(_) => 1,
         None => 2,
     });

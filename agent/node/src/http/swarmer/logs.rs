@@ -5,8 +5,6 @@ use std::collections::BTreeMap;
 use swarmer_http::base::api::Features as _;
 use swarmer_http::base::{Outcome, Problem, Reply, Request, parse_uint};
 use swarmer_plan::access::visibility::stack_of;
-use swarmer_plan::spec::json::items;
-use swarmer_plan::spec::views::{ServiceView, spec_of};
 
 use crate::docker::LogQuery;
 use crate::docker::services::cluster_nodes;
@@ -45,11 +43,11 @@ pub(crate) async fn of_stack(api: Api, request: Request) -> Outcome {
     let stack = request.argument("Missing stack name")?;
     api.check_stack(&request, stack).await?;
     api.parts().manager()?;
-    let all = api.parts().swarm_services().await;
-    let own = items(&all).filter(|service| stack_of(spec_of(service)) == Some(stack));
-    let services: BTreeMap<_, _> = own
-        .map(|service| (ServiceView(service).id(), ServiceView(service).name()))
-        .collect();
+    let all = api.parts().swarm_services().await.unwrap_or_default();
+    let own = all
+        .iter()
+        .filter(|service| stack_of(service.spec()) == Some(stack));
+    let services: BTreeMap<_, _> = own.map(|service| (service.id(), service.name())).collect();
     if services.is_empty() {
         Err(Problem::Missing(format!(
             "the Swarm lists no service of the stack {stack:?}"

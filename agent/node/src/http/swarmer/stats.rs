@@ -7,8 +7,6 @@ use swarmer_http::base::api::Features as _;
 use swarmer_http::base::{Outcome, Problem, Reply, Request, parse_uint};
 use swarmer_plan::access::visibility::stack_of;
 use swarmer_plan::deploys::{DEPLOYS, histories};
-use swarmer_plan::spec::json::items;
-use swarmer_plan::spec::views::{ServiceView, spec_of};
 use swarmer_plan::stats::{
     CURRENT_WINDOW, Current, Frames, Graphs, Mark, NodeStats, Range, RouteStats,
 };
@@ -135,9 +133,9 @@ async fn services_of(api: &Api, stack: &str) -> Result<BTreeSet<String>, Problem
         .into_iter()
         .flat_map(|deploy| deploy.images.into_keys());
     let mut names: BTreeSet<String> = deployed.collect();
-    for service in items(&*api.parts().swarm_services().await) {
-        let name = ServiceView(service).name();
-        if stack_of(spec_of(service)) == Some(stack) {
+    for service in &*api.parts().swarm_services().await.unwrap_or_default() {
+        let name = service.name();
+        if stack_of(service.spec()) == Some(stack) {
             names.insert(name.to_owned())
         } else {
             names.remove(name)

@@ -5,7 +5,7 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 use swarmer_http::base::{Outcome, Problem, Reply, Request};
 use swarmer_plan::access::visibility::{masked_service, masked_task, stack_of};
-use swarmer_plan::spec::views::spec_of;
+use swarmer_plan::spec::Node;
 
 use crate::docker::Filter;
 use crate::http::Api;
@@ -20,7 +20,7 @@ pub(crate) async fn list(api: Api, request: Request) -> Outcome {
     let listed: Vec<Value> = match request.tail() {
         "services" => {
             let mut services = engine.list_services(Filter::ALL).await?;
-            services.retain(|service| api.sees_stack(&request, stack_of(spec_of(service))));
+            services.retain(|service| api.sees_stack(&request, stack_of(service.spec())));
             services.iter().map(masked_service).collect()
         }
         "tasks" => {
@@ -40,7 +40,7 @@ pub(crate) async fn list(api: Api, request: Request) -> Outcome {
         }
         "nodes" => {
             let nodes = engine.list_nodes(Filter::ALL).await?;
-            let state = |node: &Value| json!({ "ID": node["ID"], "Status": node["Status"] });
+            let state = |node: &Node| json!({ "ID": node["ID"], "Status": node["Status"] });
             nodes.iter().map(state).collect()
         }
         _ => return Err(Problem::bad("the kind must be services, tasks or nodes")),

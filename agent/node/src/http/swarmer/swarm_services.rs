@@ -1,6 +1,6 @@
 //! `/v1/swarmer/swarm/`: the Swarm's services with their logs, and its nodes.
 
-use serde_json::{Value, json};
+use serde_json::json;
 use swarmer_compose::MAX_REPLICAS;
 use swarmer_compose::builds::platform;
 use swarmer_core::config::Secret;
@@ -10,6 +10,7 @@ use swarmer_plan::deploys::project::{PROJECTS, ProjectRecord, own_volumes};
 use swarmer_plan::health::crashes::CRASHES;
 use swarmer_plan::operations::change_check::{ChangeCheck, ServiceChange};
 use swarmer_plan::operations::run::request::{RunRequest, validate};
+use swarmer_plan::spec::Spec;
 use swarmer_plan::swarm::Availability;
 use swarmer_plan::volumes::VOLUMES;
 use swarmer_plan::volumes::{VOLUMES_ANONYMOUS, lost_with_task};
@@ -129,7 +130,7 @@ async fn spec_to_change(
     request: &Request,
     name: &str,
     change: &ServiceChange,
-) -> Result<Value, Problem> {
+) -> Result<Spec, Problem> {
     api.check_service(request, name).await?;
     let spec = api.parts().manager()?.inspect_service_spec(name).await?;
     if request.caller.grant.is_none() {
@@ -145,7 +146,7 @@ async fn spec_to_change(
 async fn check_change(
     api: &Api,
     name: &str,
-    spec: &Value,
+    spec: &Spec,
     change: &ServiceChange,
 ) -> Result<ChangeCheck, Problem> {
     let members = cluster_nodes(&api.store().state());
@@ -299,10 +300,7 @@ pub(crate) async fn platforms(api: Api, request: Request) -> Outcome {
             .and_then(|volume| volume.stack.as_deref());
         api.sees_stack(&request, stack)
     };
-    Ok(Reply::json(&platform::summaries(
-        &nodes.into(),
-        sees_volume,
-    )))
+    Ok(Reply::json(&platform::summaries(&nodes, sees_volume)))
 }
 
 fn engine_unit(api: &Api) -> Result<&EngineUnit, Problem> {

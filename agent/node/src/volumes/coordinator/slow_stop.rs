@@ -3,7 +3,6 @@
 use swarmer_cluster::peers::inventory;
 use swarmer_plan::spec::pins::ServiceVolumes;
 use swarmer_plan::spec::slow_stop::awaited;
-use swarmer_plan::spec::views::{ServiceView, spec_of};
 use swarmer_plan::swarm::Nodes;
 
 use super::Coordinator;
@@ -24,11 +23,11 @@ impl Coordinator {
         let engine = &self.context.engine;
         let store = &self.context.store;
         let found = engine.editable_service(name).await?;
-        let writers = engine.writers(spec_of(&found)).await?;
+        let writers = engine.writers(found.spec()).await?;
         let state = store.state();
-        let awaited = awaited(ServiceView(&found).spec().template().0);
+        let awaited = awaited(found.spec().template().0);
         let Some((node, container)) =
-            awaited.filter(|_| writers.of(&found, spec_of(&found)).is_none())
+            awaited.filter(|_| writers.of(&found, found.spec()).is_none())
         else {
             return Ok(());
         };

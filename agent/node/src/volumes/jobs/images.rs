@@ -1,11 +1,10 @@
 //! A move or a restore restarts the services anyway, so they change to the cluster's copies of their images.
 
-use serde_json::Value;
 use swarmer_cluster::peers::inventory;
 use swarmer_core::model::NodeId;
 use swarmer_plan::image_copies::Copies;
 use swarmer_plan::spec::pins::ServiceVolumes;
-use swarmer_plan::spec::views::{ServiceView, SpecView, spec_of};
+use swarmer_plan::spec::{Node, Service};
 
 use super::Work;
 use crate::docker::{EngineError, in_sequence};
@@ -16,16 +15,16 @@ impl Work {
         &self,
         name: &str,
         node: NodeId,
-    ) -> Result<Option<(Value, String)>, EngineError> {
+    ) -> Result<Option<(Service, String)>, EngineError> {
         let copies = Copies::of(&self.context.store.state());
         if copies.is_empty() {
             return Ok(None);
         }
         let service = self.context.engine.editable_service(name).await?;
-        let nodes: Vec<Value> = self.nodes.iter().map(|node| node.swarm.clone()).collect();
-        let copy = copies.for_service(spec_of(&service), &nodes);
+        let nodes: Vec<Node> = self.nodes.iter().map(|node| node.swarm.clone()).collect();
+        let copy = copies.for_service(service.spec(), &nodes);
         let mut copy = Vec::from_iter(copy);
-        copy.retain(|copy| ServiceView(&service).spec().image() != copy);
+        copy.retain(|copy| service.spec().image() != copy);
         if copy.is_empty() {
             return Ok(None);
         }
@@ -63,8 +62,8 @@ impl Work {
         let Some((service, copy)) = self.unused_copy(name, owner.node).await? else {
             return Ok(false);
         };
-        let mut spec = spec_of(&service).clone();
-        SpecView::set_image(&mut spec, copy);
+        let mut spec = service.spec().clone();
+        spec.set_image(copy);
         self.context.engine.update_listed(&service, &spec).await?;
         Ok(true)
     }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use swarmer_plan::operations::change_check::ServiceChange;
-use swarmer_plan::spec::node::{NodeView, find_node};
+use swarmer_plan::spec::node::find_node;
 use swarmer_plan::spec::one_off::is_run;
 use swarmer_plan::volumes::Node;
 use swarmer_runtime::task::clock;
@@ -104,7 +104,7 @@ impl Work {
 
     /// Swarm does not enforce constraints on a paused node.
     pub(super) async fn stop_on_paused_node(&self, owner: &mut Link) -> Result {
-        if NodeView(&self.node_now(owner).await?.swarm).is_paused() {
+        if self.node_now(owner).await?.swarm.is_paused() {
             owner.containers(ContainerCommand::Stop(self.grace())).await
         } else {
             Ok(())
@@ -197,7 +197,7 @@ impl Work {
             let member = self
                 .nodes
                 .iter()
-                .find(|candidate| candidate.swarm_id() == NodeView(node).id());
+                .find(|candidate| candidate.swarm_id() == node.id());
             let labels = self.volumes.iter().filter_map(|(name, volume)| {
                 let is_owner = member.is_some_and(|member| volume.is_on(member.id));
                 let is_here = is_owner && on_owner == OwnerLabel::Set;

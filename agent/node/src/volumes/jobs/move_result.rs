@@ -8,8 +8,7 @@ use swarmer_core::model::NodeId;
 use swarmer_plan::spec::image_copy::original;
 use swarmer_plan::spec::one_off::is_run;
 use swarmer_plan::spec::pins::ServiceVolumes;
-use swarmer_plan::spec::task::{TaskState, TaskView};
-use swarmer_plan::spec::views::SpecView;
+use swarmer_plan::spec::task::TaskState;
 use swarmer_plan::volumes::{
     LONGEST_START, Node, TaskStart, Volume, prevents_start, required_host_paths, task_start,
 };
@@ -116,7 +115,7 @@ impl Work {
                 .engine
                 .tasks_of_listed(&[&service.name])
                 .await?;
-            let all = || tasks.iter().map(TaskView::of);
+            let all = || tasks.iter();
             let mut wanted = all().filter(|task| task.desired_state() == TaskState::Running);
             if wanted.any(|task| task.state() == TaskState::Running) {
                 let ids = all().map(|task| task.id().to_owned());
@@ -173,7 +172,7 @@ impl Work {
     /// Whether an operator has stopped the service, or scaled it to 0, during the move.
     async fn is_stopped(&self, name: &str) -> bool {
         let spec = self.context.engine.inspect_service_spec(name).await;
-        spec.is_ok_and(|spec| SpecView(&spec).replicas() == Some(0))
+        spec.is_ok_and(|spec| spec.replicas() == Some(0))
     }
 
     /// Returns the volumes to their `previous` owner, which still has its directories. Returns false, and leaves

@@ -2,9 +2,8 @@
 
 use std::time::Duration;
 
-use serde_json::Value;
 use swarmer_core::model::{NodeId, duration};
-use swarmer_plan::spec::task::TaskView;
+use swarmer_plan::spec::Task;
 use swarmer_plan::swarm::{PAUSED, Paused};
 use swarmer_plan::volumes::Node;
 use swarmer_plan::volumes::replication::{Pair, PairState};
@@ -129,8 +128,7 @@ impl Work {
     /// The enforcer skips a task that an update of its service has already told to stop.
     async fn wait_for_rejection(&self, node: &str) -> Result {
         let deadline = clock::now() + ENFORCED_WITHIN;
-        let is_left =
-            |task: &Value| TaskView::of(task).node_id() == node && TaskView::of(task).is_active();
+        let is_left = |task: &Task| task.node_id() == node && task.is_active();
         for service in &self.services {
             let names = [service.name.as_str()];
             let tasks = || self.context.engine.tasks_of_listed(&names);

@@ -6,6 +6,7 @@ use swarmer_core::model::{FailingService, Finding, MemberSummary};
 use super::*;
 use crate::access::own_objects::OwnObjects;
 use crate::facts;
+use crate::spec::Service;
 use crate::spec::labels::STACK_LABEL;
 
 fn spec(stack: &str, name: &str, variables: &[&str]) -> Value {
@@ -16,7 +17,7 @@ fn spec(stack: &str, name: &str, variables: &[&str]) -> Value {
     })
 }
 
-fn services() -> Value {
+fn services() -> Vec<Service> {
     let variables = [
         "DB_PASSWORD=hunter2x",
         "DATABASE_URL=mysql://shop:in-the-url@db/shop",
@@ -25,13 +26,13 @@ fn services() -> Value {
         "PIN=12",
         "SERVICE_80_NAME=storefront",
     ];
-    json!([
-        {
+    vec![
+        Service(json!({
             "Spec": spec("shop", "shop_web", &variables),
             "PreviousSpec": spec("shop", "shop_web", &["DB_PASSWORD=rotated-away"]),
-        },
-        { "Spec": spec("shop_eu", "shop_eu_web", &["API_TOKEN=other-stack"]) },
-    ])
+        })),
+        Service(json!({ "Spec": spec("shop_eu", "shop_eu_web", &["API_TOKEN=other-stack"]) })),
+    ]
 }
 
 fn viewer() -> Grant {
@@ -39,7 +40,7 @@ fn viewer() -> Grant {
 }
 
 fn masked(grant: Grant, mut response: Value) -> Value {
-    Mask::of_stacks(|stack| grant.sees_stack(stack), &services()).response(&mut response);
+    Mask::of_stacks(|stack| grant.sees_stack(stack), Some(&services())).response(&mut response);
     response
 }
 
@@ -68,7 +69,7 @@ fn t11_logs_and_errors_do_not_quote_environment_values() {
 #[test]
 fn output_is_hidden_while_the_secrets_are_unknown() {
     let mut response = json!({ "problem": "is down", "evidence": "hunter2x" });
-    Mask::of_stacks(|stack| viewer().sees_stack(stack), &Value::Null).response(&mut response);
+    Mask::of_stacks(|stack| viewer().sees_stack(stack), None).response(&mut response);
     assert_eq!(
         response,
         json!({ "problem": "is down", "evidence": HIDDEN })

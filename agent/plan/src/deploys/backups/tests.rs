@@ -4,6 +4,7 @@ use swarmer_core::model::NodeId;
 use super::super::Progress;
 use super::super::tests::deploy;
 use super::*;
+use crate::spec::Spec;
 use crate::spec::stack::Condition;
 use crate::stacks::stack_changes::service_changes;
 use crate::volumes::{self, Backup, Owner};
@@ -52,7 +53,7 @@ fn planned(changed: &str, key: &str, history: &History, volumes: &Volumes) -> Op
     let stack = Stack {
         name: "shop".into(),
         services: services
-            .map(|(name, volume)| (name.to_owned(), spec(volume)))
+            .map(|(name, volume)| (name.to_owned(), Spec(spec(volume))))
             .into(),
         depends_on: [
             needs("web", "migrate", Condition::Completed),

@@ -1,6 +1,7 @@
 use serde_json::json;
 
 use super::*;
+use crate::spec::Spec;
 use crate::spec::stack::{Condition, StackFile};
 use crate::stacks::stack_changes::{ServiceChanges, service_changes};
 
@@ -9,13 +10,13 @@ fn volume(name: &str, is_own: bool) -> Value {
     json!({ "Type": "volume", "Source": name, "Target": "/data", "VolumeOptions": { "Labels": labels } })
 }
 
-fn service(name: &str, mounts: &[Value]) -> Value {
-    json!({
+fn service(name: &str, mounts: &[Value]) -> Spec {
+    Spec(json!({
         "Name": name,
         "Labels": { STACK_LABEL: "shop" },
         "Mode": { "Replicated": { "Replicas": 1 } },
         "TaskTemplate": { "ContainerSpec": { "Image": "db:1", "Mounts": mounts } },
-    })
+    }))
 }
 
 fn shop() -> Stack {

@@ -1,7 +1,8 @@
 use super::*;
+use crate::spec::Spec;
 use crate::spec::stack::StackFile;
 use crate::stacks::stack_changes::service_changes;
-use serde_json::json;
+use serde_json::{Value, json};
 use swarmer_core::model::{NodeId, Operator};
 
 /// A stack that is deployed, without virtual IPs.
@@ -19,8 +20,9 @@ impl Case {
         let mut stack = Stack::default();
         for name in ["nginx", "web", "fill", "cache", "db"] {
             let task = json!({ "ContainerSpec": { "Image": "app:1" }, "Networks": [{ "Aliases": [name] }] });
-            let spec =
-                json!({ "Name": name, "TaskTemplate": task, "EndpointSpec": { "Mode": "dnsrr" } });
+            let spec = Spec(
+                json!({ "Name": name, "TaskTemplate": task, "EndpointSpec": { "Mode": "dnsrr" } }),
+            );
             stack.services.insert(name.to_owned(), spec);
         }
         for (name, dependency, condition) in [

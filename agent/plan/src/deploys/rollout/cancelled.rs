@@ -1,10 +1,8 @@
 //! Resumes an update that has failed only because Docker cancelled one of its tasks.
 
 use super::{Rollout, RolloutStep, Services};
-use crate::spec::one_off::is_one_shot;
-use crate::spec::task::{TaskState, TaskView};
-use crate::spec::views::{ServiceView, spec_of};
-use crate::stacks::observation::Observation;
+use crate::spec::task::TaskState;
+use crate::stacks::observation::{Observation, ObservedTask};
 
 /// The limit for one service.
 const MOST_RESUMES: usize = 5;
@@ -20,7 +18,7 @@ impl Rollout {
             let Some(service) = one.failure.and(observation.service(name)) else {
                 continue;
             };
-            let is_own = |task: &TaskView<'_>| !self.goal.earlier_tasks.contains(task.id());
+            let is_own = |task: &ObservedTask| !self.goal.earlier_tasks.contains(task.id());
             let own = || observation.tasks_of(service).filter(is_own);
             let failed: Vec<_> = own().filter(|task| task.state().is_failure()).collect();
             let may_have_run = own().any(|task| {
@@ -32,13 +30,13 @@ impl Rollout {
             let resumed = self.resumed.entry(name.clone()).or_default();
             if failed.is_empty()
                 || !failed.iter().all(|task| task.was_cancelled())
-                || (*is_job || is_one_shot(spec_of(service))) && may_have_run
+                || (*is_job || service.spec().is_one_shot()) && may_have_run
                 || *resumed >= MOST_RESUMES
             {
                 continue;
             }
             let rolls_back = self.goal.rolled_back_by_docker.contains(name);
-            let is_due = match ServiceView(service).update_state() {
+            let is_due = match service.update_state() {
                 "rollback_started" if rolls_back => false,
                 "rollback_completed" | "rollback_paused" if rolls_back => true,
                 _ if one.is_abandoned => true,
@@ -53,7 +51,7 @@ impl Rollout {
                     .earlier_tasks
                     .extend(failed.iter().map(|task| task.id().to_owned()));
                 self.applied.remove(name);
-                let forced = ServiceView(service).spec().force_update();
+                let forced = service.spec().force_update();
                 return Some(RolloutStep::Resume(
                     name.clone(),
                     forced + u64::from(one.is_abandoned),

@@ -5,6 +5,7 @@ use serde_json::json;
 
 use super::*;
 use crate::spec::json::string;
+use crate::spec::{Node, Service, Task};
 
 /// 2001-09-09T01:46:40Z, when each test begins.
 const START: u64 = 1_000_000_000_000;
@@ -25,29 +26,31 @@ fn version(image: &str) -> Value {
     json!({ "ContainerSpec": { "Image": image } })
 }
 
-fn replicated(name: &str, replicas: u64) -> Value {
+fn replicated(name: &str, replicas: u64) -> Service {
     let mode = json!({ "Replicated": { "Replicas": replicas } });
-    json!({ "ID": name, "Spec": { "Name": name, "Mode": mode, "TaskTemplate": version("new") } })
+    Service(
+        json!({ "ID": name, "Spec": { "Name": name, "Mode": mode, "TaskTemplate": version("new") } }),
+    )
 }
 
-fn one_shot(name: &str) -> Value {
+fn one_shot(name: &str) -> Service {
     let mut service = replicated(name, 1);
     service["Spec"]["TaskTemplate"]["RestartPolicy"] = json!({ "Condition": "none" });
     service
 }
 
-fn job(name: &str, run: u64) -> Value {
+fn job(name: &str, run: u64) -> Service {
     let mut job = replicated(name, 1);
     job["Spec"]["Mode"] = json!({ "ReplicatedJob": { "TotalCompletions": 1 } });
     job["JobStatus"] = json!({ "JobIteration": { "Index": run } });
     job
 }
 
-fn goal(services: &[Value], depends_on: &[(&str, &str, Condition)], skipped: &[&str]) -> Goal {
+fn goal(services: &[Service], depends_on: &[(&str, &str, Condition)], skipped: &[&str]) -> Goal {
     let mut stack = Stack::default();
     for service in services {
         let name = string(&service["ID"]).to_owned();
-        stack.services.insert(name, service["Spec"].clone());
+        stack.services.insert(name, service.spec().clone());
     }
     for (service, dependency, condition) in depends_on {
         let conditions = stack.depends_on.entry((*service).to_owned()).or_default();
@@ -61,12 +64,12 @@ fn goal(services: &[Value], depends_on: &[(&str, &str, Condition)], skipped: &[&
 }
 
 impl Swarm {
-    fn ordered(services: &[Value], depends_on: &[(&str, &str, Condition)]) -> Self {
+    fn ordered(services: &[Service], depends_on: &[(&str, &str, Condition)]) -> Self {
         let node = |id: &str| {
-            json!({
+            Node(json!({
                 "ID": id, "Description": { "Hostname": id },
                 "Status": { "State": "ready" }, "Spec": { "Availability": "active" },
-            })
+            }))
         };
         Self {
             seen: Observation {
@@ -80,7 +83,7 @@ impl Swarm {
     }
 
     /// All services have been written.
-    fn of(services: &[Value]) -> Self {
+    fn of(services: &[Service]) -> Self {
         let mut swarm = Self::ordered(services, &[]);
         assert!(swarm.step(0).starts_with("apply last"));
         swarm
@@ -89,11 +92,11 @@ impl Swarm {
     /// Adds a task of the service's present version. A task that has ended is no longer wanted.
     fn add(&mut self, service: &str, slot: u64, state: &str, created: i64) -> &mut Value {
         let service = self.seen.service(service).unwrap();
-        let task = json!({
+        let task = Task(json!({
             "ID": format!("task{}", self.seen.tasks.len()), "ServiceID": service["ID"], "Slot": slot,
             "NodeID": "s1", "Spec": service["Spec"]["TaskTemplate"], "CreatedAt": timestamp(created),
             "JobIteration": service["JobStatus"]["JobIteration"],
-        });
+        }));
         self.seen.tasks.push(task);
         self.set(self.seen.tasks.len() - 1, state, created)
     }
@@ -335,7 +338,7 @@ fn a_deploy_waits_for_the_monitor_period_of_its_update() {
 
 #[test]
 fn a_colleague_may_scale_a_service_but_not_replace_stop_or_remove_it() {
-    type Change = fn(&mut Vec<Value>);
+    type Change = fn(&mut Vec<Service>);
     let changes: [(Change, &str); 4] = [
         (|all| all[0] = replicated("web", 1), "succeed"),
         (
@@ -448,7 +451,7 @@ fn a_service_that_may_finish_is_stopped_when_it_exits_with_0() {
         let finishes = state == "complete" && may_finish;
         assert_eq!(swarm.step(2) == "finish seed", finishes, "{state}");
         if finishes {
-            finished::set_finished(&mut swarm.seen.services[0]["Spec"], None);
+            finished::set_finished(swarm.seen.services[0].spec_mut(), None);
             assert_eq!(swarm.step(3), "finish seed", "Swarm has missed the task");
             swarm.seen.tasks[1]["DesiredState"] = json!("remove");
             assert_eq!(swarm.step(3), "succeed");

@@ -1,15 +1,16 @@
 //! Tests of the check before a change of one service.
 
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::ServiceChange::{Image, Restart, RollBack};
 use super::*;
 use crate::risks::{Acceptance, Accepted, acceptance};
+use crate::spec::Service;
 
 const PIN: &str = "node.labels.volume.db == here";
 
-fn service(replicas: u64, mount: &Value, constraint: &str) -> Value {
-    json!({ "Spec": {
+fn service(replicas: u64, mount: &Value, constraint: &str) -> Service {
+    Service(json!({ "Spec": {
         "Name": "db",
         "Mode": { "Replicated": { "Replicas": replicas } },
         "UpdateConfig": { "Order": "start-first" },
@@ -17,7 +18,7 @@ fn service(replicas: u64, mount: &Value, constraint: &str) -> Value {
             "ContainerSpec": { "Mounts": [mount] },
             "Placement": { "Constraints": [constraint] },
         },
-    }})
+    }}))
 }
 
 fn mount(kind: &str, source: &str, read_only: bool) -> Value {
@@ -25,7 +26,7 @@ fn mount(kind: &str, source: &str, read_only: bool) -> Value {
 }
 
 /// Checks a service whose task runs on `node`. The node `run` stands for a task of `swarmer run` instead.
-fn check(service: &Value, node: &str, change: &ServiceChange) -> ChangeCheck {
+fn check(service: &Service, node: &str, change: &ServiceChange) -> ChangeCheck {
     let nodes = [
         ("n1", "active"),
         ("n2", "active"),
@@ -44,13 +45,14 @@ fn check(service: &Value, node: &str, change: &ServiceChange) -> ChangeCheck {
         service,
         tasks,
         run_tasks,
-        nodes: &nodes.map(|(id, state)| json!({ "ID": id, "Spec": { "Availability": state } })),
+        nodes: &nodes
+            .map(|(id, state)| Node(json!({ "ID": id, "Spec": { "Availability": state } }))),
         is_reachable: &|id| id != "dead",
     };
     state.check(change, Vec::new())
 }
 
-fn scale(service: &Value, replicas: u64) -> ChangeCheck {
+fn scale(service: &Service, replicas: u64) -> ChangeCheck {
     check(service, "n1", &ServiceChange::Replicas(replicas))
 }
 
@@ -144,7 +146,7 @@ fn scaling_asks_before_it_adds_a_second_writer() {
     let beside_run = check(&stopped, "run", &ServiceChange::Replicas(1));
     assert_eq!(outline(&beside_run), Some((false, 1)));
     for (mode, expected) in [("Global", "global"), ("ReplicatedJob", "job")] {
-        let refused = scale(&json!({ "Spec": { "Mode": { mode: {} } } }), 2);
+        let refused = scale(&Service(json!({ "Spec": { "Mode": { mode: {} } } })), 2);
         assert!(refused.refusal.unwrap().problem.contains(expected));
     }
 }

@@ -9,11 +9,12 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use swarmer_core::config::Secret;
 
+use crate::spec::Spec;
 use crate::spec::json::{container_spec, items, items_mut, string};
 use crate::spec::labels::IMAGE_LABEL;
 use crate::spec::one_off::{RUN_LABEL, is_run, run_name_with};
 use crate::spec::stack::{Stack, StackFile};
-use crate::spec::views::{AttachmentView, SpecView};
+use crate::spec::views::AttachmentView;
 use crate::stacks::stack_changes::service_changes;
 
 /// Where a container lists its configs and secrets, the keys of a reference's name and ID, and their path in the API.
@@ -50,13 +51,13 @@ pub struct RunRequest {
 
 /// Checks that the stack of a [`RunRequest`] has only the run `name`.
 pub fn validate(stack: &Stack, name: &str) -> Result<(), String> {
-    let is_valid = |(key, spec): (&String, &Value)| {
+    let is_valid = |(key, spec): (&String, &Spec)| {
         let has_files = |(list, ..): &(&str, &str, &str, &str)| {
             items(&container_spec(spec)[list]).all(Value::is_object)
         };
         key == name
-            && SpecView(spec).name() == name
-            && SpecView(spec).has_label(RUN_LABEL)
+            && spec.name() == name
+            && spec.has_label(RUN_LABEL)
             && container_spec(spec).is_object()
             && FILES.iter().all(has_files)
     };
@@ -81,18 +82,18 @@ fn is_own_file(file: &str, run: &str) -> bool {
 }
 
 /// The paths in Docker's API of the configs and secrets that were created for this run.
-pub fn own_files(run: &Value) -> Vec<String> {
+pub fn own_files(run: &Spec) -> Vec<String> {
     let paths = FILES.iter().flat_map(|(list, key, _, path)| {
         let names = items(&container_spec(run)[list]).map(move |reference| string(&reference[key]));
-        let own = names.filter(|name| is_own_file(name, SpecView(run).name()));
+        let own = names.filter(|name| is_own_file(name, run.name()));
         own.map(move |name| format!("/{path}/{name}"))
     });
     paths.collect()
 }
 
 /// The stack that creates the run `spec`. `project` has the files that the run refers to, and the missing networks.
-pub fn run_stack(mut spec: Value, project: &Stack) -> Stack {
-    let name = SpecView(&spec).name().to_owned();
+pub fn run_stack(mut spec: Spec, project: &Stack) -> Stack {
+    let name = spec.name().to_owned();
     let [configs, secrets] = [(FILES[0], &project.configs), (FILES[1], &project.secrets)].map(
         |((list, key, id, _), defined)| {
             let mut copies = BTreeMap::new();
@@ -103,7 +104,7 @@ pub fn run_stack(mut spec: Value, project: &Stack) -> Stack {
                 };
                 let mut copy = file.clone();
                 let own = format!("{}{}", file_prefix(&name), copies.len());
-                SpecView::set_name(&mut copy.spec, own.as_str());
+                copy.spec["Name"] = own.as_str().into();
                 reference[key] = json!(own);
                 reference[id] = Value::Null;
                 copies.insert(own, copy);
@@ -125,13 +126,13 @@ pub fn run_stack(mut spec: Value, project: &Stack) -> Stack {
 }
 
 /// The names or IDs of a service's networks.
-fn targets(spec: &Value) -> impl Iterator<Item = &str> {
-    SpecView(spec).networks().map(AttachmentView::target)
+fn targets(spec: &Spec) -> impl Iterator<Item = &str> {
+    spec.networks().map(AttachmentView::target)
 }
 
 /// What a run of the deployed service would get, as far as the service's specification has only its ID.
 pub struct Deployed<'a> {
-    pub spec: &'a Value,
+    pub spec: &'a Spec,
     /// The names of the networks by their IDs.
     pub networks: &'a BTreeMap<String, String>,
     /// The content of the configs by their IDs. Docker does not reveal that of secrets.
@@ -142,7 +143,7 @@ impl Deployed<'_> {
     /// The keys of the Compose file in which a run of the project's service `wanted` would differ.
     pub fn differences(
         &self,
-        wanted: &Value,
+        wanted: &Spec,
         configs: &BTreeMap<String, StackFile>,
     ) -> BTreeSet<String> {
         let changes = service_changes("", Some(self.spec), wanted).changes;
@@ -155,7 +156,7 @@ impl Deployed<'_> {
         // Docker does not list the ID that the Swarm has for the network `host`.
         let name = |id| self.networks.get(id).map_or("host", String::as_str);
         let networks: BTreeSet<&str> = targets(self.spec).map(name).collect();
-        let files = |spec: &Value, list: &str| -> BTreeMap<String, Value> {
+        let files = |spec: &Spec, list: &str| -> BTreeMap<String, Value> {
             let references = items(&container_spec(spec)[list]);
             references
                 .map(|reference| {
@@ -178,7 +179,7 @@ impl Deployed<'_> {
         for (key, differs) in [
             (
                 "image",
-                SpecView(self.spec).label(IMAGE_LABEL) != SpecView(wanted).label(IMAGE_LABEL),
+                self.spec.label(IMAGE_LABEL) != wanted.label(IMAGE_LABEL),
             ),
             ("networks", networks != targets(wanted).collect()),
             ("configs", has_other_paths("Configs") || has_other_content),
@@ -204,8 +205,8 @@ mod tests {
         }
     }
 
-    fn web() -> Value {
-        json!({
+    fn web() -> Spec {
+        Spec(json!({
             "Name": RUN,
             "Labels": { IMAGE_LABEL: "shop:1", RUN_LABEL: "session" },
             "TaskTemplate": {
@@ -217,7 +218,7 @@ mod tests {
                     "Secrets": [{ "SecretName": "external", "File": { "Name": "key" } }],
                 },
             },
-        })
+        }))
     }
 
     #[test]

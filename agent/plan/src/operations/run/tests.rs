@@ -1,11 +1,12 @@
 use super::*;
+use crate::spec::Service;
 use crate::spec::labels::STACK_LABEL;
 use crate::volumes::VolumeJobKind;
 
 const NAME: &str = "shop_web-run-0123456789ab";
 
-fn service(container: &Value) -> Value {
-    json!({ "Spec": {
+fn service(container: &Value) -> Service {
+    Service(json!({ "Spec": {
         "Name": "shop_web",
         "Labels": { STACK_LABEL: "shop", "swarmer.host": "shop.example.com" },
         "EndpointSpec": { "Ports": [{ "TargetPort": 80, "PublishedPort": 80 }] },
@@ -13,10 +14,10 @@ fn service(container: &Value) -> Value {
             "ContainerSpec": container,
             "Networks": [{ "Target": "net", "Aliases": ["web"] }],
         },
-    }})
+    }}))
 }
 
-fn run<'a>(service: &'a Value, overrides: &'a Overrides) -> Run<'a> {
+fn run<'a>(service: &'a Service, overrides: &'a Overrides) -> Run<'a> {
     Run {
         service,
         tasks: &[],
@@ -160,7 +161,7 @@ fn a_run_goes_to_the_node_that_has_the_data() {
         let run = Run {
             tasks: &tasks,
             pinned_volumes: &pinned_volumes,
-            ..run(service, &overrides)
+            ..run(Service::from_json(service), &overrides)
         };
         let spec = run.spec(NAME, DETACHED, MainProcess::Command).ok();
         let found = spec
@@ -236,7 +237,8 @@ fn a_run_is_removed_without_its_session_or_long_after_its_detached_end() {
         (NAME, DETACHED, "failed", 9, false),
         (NAME, DETACHED, "failed", 11, true),
     ] {
-        let service = json!({ "ID": "", "Spec": { "Name": name, "Labels": { RUN_LABEL: owner } } });
+        let service =
+            Service(json!({ "ID": "", "Spec": { "Name": name, "Labels": { RUN_LABEL: owner } } }));
         let tasks = [task("n1", state, "")];
         let found = is_abandoned(&service, &tasks, |id| id == "alive", minutes * 60_000);
         assert_eq!(found, expected, "{name} {owner} {state} {minutes}");
@@ -266,7 +268,7 @@ fn a_second_instance_of_a_service_with_data_needs_confirmation() {
 #[test]
 fn a_run_of_a_stopped_global_service_lacks_the_constraint_that_stops_it() {
     let mut service = service(&json!({}));
-    crate::spec::stopped::stop(&mut service["Spec"], 1);
+    service.spec_mut().stop(1);
     let overrides = Overrides::default();
     assert_eq!(run(&service, &overrides).constraints(), Ok(Vec::new()));
 }
@@ -317,7 +319,11 @@ fn an_added_volume_replaces_the_mount_at_its_path_and_decides_the_node() {
 
 #[test]
 fn only_a_task_that_swarm_has_given_up_has_a_reason_for_its_stop() {
-    let node = |id, availability| json!({ "ID": id, "Description": { "Hostname": id }, "Spec": { "Availability": availability } });
+    let node = |id, availability| {
+        Node(
+            json!({ "ID": id, "Description": { "Hostname": id }, "Spec": { "Availability": availability } }),
+        )
+    };
     let nodes = [node("w1", "active"), node("w2", "drain")];
     let lost = "the servers have lost contact with node w1";
     for (node, state, is_wanted, expected) in [

@@ -5,11 +5,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use swarmer_core::model::{META_PAIRS, meta_problem};
 
 use super::Warnings;
+use crate::spec::Spec;
 use crate::spec::container::Container;
 use crate::spec::credentials::{is_credential, is_evident_credential};
 use crate::spec::json::{container_spec, labels};
 use crate::spec::mask::{HIDDEN, variables};
-use crate::spec::views::SpecView;
 
 const PREFIX: &str = "SERVICE_";
 /// These set fields of the service; all others become its metadata.
@@ -38,20 +38,20 @@ pub fn is_ours(key: &str) -> bool {
 }
 
 /// The variables and labels of a service's containers.
-pub(crate) fn container_metadata(spec: &serde_json::Value) -> impl Iterator<Item = (&str, &str)> {
+pub(crate) fn container_metadata(spec: &Spec) -> impl Iterator<Item = (&str, &str)> {
     let container = container_spec(spec);
     variables(container).chain(labels(container))
 }
 
 /// Everything that the registrator reads of a service's specification.
-pub(crate) fn metadata_of(spec: &serde_json::Value) -> impl Iterator<Item = (&str, &str)> {
+pub(crate) fn metadata_of(spec: &Spec) -> impl Iterator<Item = (&str, &str)> {
     container_metadata(spec).chain(labels(spec))
 }
 
 /// The service's names in Docker and in the catalog.
-pub(crate) fn claimed_names(spec: &serde_json::Value) -> impl Iterator<Item = &str> {
+pub(crate) fn claimed_names(spec: &Spec) -> impl Iterator<Item = &str> {
     let given = given_names(metadata_of(spec)).filter(|(key, _)| *key == "name");
-    given.map(|(_, name)| name).chain([SpecView(spec).name()])
+    given.map(|(_, name)| name).chain([spec.name()])
 }
 
 /// The variables or labels that set a service's name or ID, for any port. Each has the key `name` or `id`.

@@ -60,7 +60,7 @@ views! {
     }
 }
 
-labeled!(ListedContainerView, ContainerView, VolumeView);
+labeled!(Self: ListedContainerView<'j>, ContainerView<'j>, VolumeView<'j>);
 
 impl VolumeView<'_> {
     /// Whether the volume is a plain directory, without another driver or options such as those of NFS.

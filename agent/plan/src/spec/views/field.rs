@@ -55,57 +55,62 @@ macro_rules! views {
             }
         }
 
-        fields!($view.0 $table);
+        fields!($view<'j>, Self, Value, 'j $table);
     )*};
 }
 
-/// Gives a view one method for each line `name: Type = Path.To.Key;`.
+/// Gives a type one method for each line `name: Type = Path.To.Key;`. The methods take `$reader` as `self`.
 ///
-/// With `name, set_name: …`, the view also gets a function that sets the key in an object. A line that ends in
+/// With `name, set_name: …`, the type also gets a function that sets the key in a `$writer`. A line that ends in
 /// `with reader` converts the value with that function.
 macro_rules! fields {
-    ($view:ident.$json:tt {$(
+    (@reader) => { Field::read };
+    (@reader $read:path) => { $read };
+    (@setter $writer:tt [] $($key:ident)+) => {};
+    (@setter Self [$setter:ident] $($key:ident)+) => {
+        pub fn $setter(&mut self, value: impl Into<Value>) {
+            self.0$([stringify!($key)])+ = value.into();
+        }
+    };
+    (@setter Value [$setter:ident] $($key:ident)+) => {
+        pub fn $setter(json: &mut Value, value: impl Into<Value>) {
+            json$([stringify!($key)])+ = value.into();
+        }
+    };
+    ($owner:ty, $reader:ty, $writer:tt, $json:lifetime {$(
         $(#[$doc:meta])*
         $name:ident $(, $setter:ident)?: $type:ty = $($key:ident).+ $(with $read:path)?;
     )*}) => {
-        impl<'j> $view<'j> {
+        impl<$json> $owner {
             #[cfg(test)]
             pub(crate) const KEYS: &'static [&'static [&'static str]] = &[$(&[$(stringify!($key)),+]),*];
 
             $(
                 $(#[$doc])*
-                pub fn $name(self) -> $type {
-                    fields!(@reader $($read)?)(&self.$json$([stringify!($key)])+)
+                pub fn $name(self: $reader) -> $type {
+                    fields!(@reader $($read)?)(&self.0$([stringify!($key)])+)
                 }
 
-                fields!(@setter [$($setter)?] $($key)+);
+                fields!(@setter $writer [$($setter)?] $($key)+);
             )*
-        }
-    };
-    (@reader) => { Field::read };
-    (@reader $read:path) => { $read };
-    (@setter [] $($key:ident)+) => {};
-    (@setter [$setter:ident] $($key:ident)+) => {
-        pub fn $setter(json: &mut Value, value: impl Into<Value>) {
-            json$([stringify!($key)])+ = value.into();
         }
     };
 }
 
-/// Gives views that have the field `labels` the methods that read one label.
+/// Gives types that have the field `labels` the methods that read one label.
 macro_rules! labeled {
-    ($($view:ident),*) => {$(
-        impl<'j> $view<'j> {
+    ($reader:ty: $($owner:ty),*) => {$(
+        impl<'j> $owner {
             /// The label's value, which is empty if the label is missing.
-            pub fn label(self, key: impl AsRef<str>) -> &'j str {
+            pub fn label(self: $reader, key: impl AsRef<str>) -> &'j str {
                 self.find_label(key).unwrap_or_default()
             }
 
-            pub fn find_label(self, key: impl AsRef<str>) -> Option<&'j str> {
+            pub fn find_label(self: $reader, key: impl AsRef<str>) -> Option<&'j str> {
                 self.labels()[key.as_ref()].as_str()
             }
 
-            pub fn has_label(self, key: impl AsRef<str>) -> bool {
+            pub fn has_label(self: $reader, key: impl AsRef<str>) -> bool {
                 self.find_label(key).is_some()
             }
         }

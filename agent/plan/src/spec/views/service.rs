@@ -1,21 +1,23 @@
 //! The views of a service and of the parts of its specification.
 
+use ref_cast::RefCast as _;
 use serde_json::{Value, json};
 
 use super::field::{Field, List, fields, labeled, views};
+use super::object::objects;
 use crate::spec::json::{items, unix_millis};
 use crate::spec::labels::{CACHE_LABEL, IMAGE_LABEL, STACK_LABEL};
 
-views! {
+objects! {
     /// A service as Docker lists it. Its times are Unix milliseconds.
-    ServiceView {
+    Service {
         id: &'j str = ID;
         version, set_version: u64 = Version.Index;
         created: u64 = CreatedAt with unix_millis;
         created_text: Option<&'j str> = CreatedAt;
         updated: u64 = UpdatedAt with unix_millis;
-        spec: SpecView<'j> = Spec;
-        previous_spec, set_previous_spec: SpecView<'j> = PreviousSpec;
+        spec: &'j Spec = Spec;
+        previous_spec, set_previous_spec: &'j Spec = PreviousSpec;
         name: &'j str = Spec.Name;
         labels: &'j Value = Spec.Labels;
         update_state: &'j str = UpdateStatus.State;
@@ -29,7 +31,7 @@ views! {
     }
 
     /// A service's specification.
-    SpecView {
+    Spec {
         name, set_name: &'j str = Name;
         labels: &'j Value = Labels;
         mode, set_mode: &'j Value = Mode;
@@ -58,7 +60,9 @@ views! {
         image, set_image: &'j str = TaskTemplate.ContainerSpec.Image;
         mounts: List<'j, MountView<'j>> = TaskTemplate.ContainerSpec.Mounts;
     }
+}
 
+views! {
     /// The template from which a service's tasks are made, or a task's copy of it.
     TemplateView {
         container: ContainerSpecView<'j> = ContainerSpec;
@@ -134,61 +138,89 @@ views! {
     }
 }
 
-labeled!(ServiceView, SpecView, ContainerSpecView, MountView);
+labeled!(&'j Self: Service, Spec);
+labeled!(Self: ContainerSpecView<'j>, MountView<'j>);
 
-impl ServiceView<'_> {
+impl Service {
     /// Whether Docker is updating the service or rolling it back.
-    pub fn is_updating(self) -> bool {
+    pub fn is_updating(&self) -> bool {
         matches!(self.update_state(), "updating" | "rollback_started")
+    }
+
+    /// The present and the previous specification. The latter is null before the first update.
+    pub fn both_specs(&self) -> [&Spec; 2] {
+        [self.spec(), self.previous_spec()]
+    }
+
+    pub fn spec_mut(&mut self) -> &mut Spec {
+        Spec::ref_cast_mut(&mut self["Spec"])
+    }
+
+    pub fn into_spec(mut self) -> Spec {
+        Spec(self["Spec"].take())
     }
 }
 
-impl<'j> SpecView<'j> {
-    pub fn stack(self) -> Option<&'j str> {
+impl Spec {
+    /// A specification that has nothing but an image.
+    pub fn with_image(image: &str) -> Self {
+        Self(json!({ "TaskTemplate": { "ContainerSpec": { "Image": image } } }))
+    }
+
+    pub fn stack(&self) -> Option<&str> {
         self.find_label(STACK_LABEL)
     }
 
     /// The image that the tasks run, and the image as the Compose file names it.
-    pub fn images(self) -> [&'j str; 2] {
+    pub fn images(&self) -> [&str; 2] {
         [self.image(), self.label(IMAGE_LABEL)]
     }
 
     /// Whether the service publishes a port or is behind the proxy.
-    pub fn is_public(self) -> bool {
+    pub fn is_public(&self) -> bool {
         self.ports().next().is_some() || self.has_label("swarmer.host")
     }
 
     /// Whether Swarm leaves a task that has succeeded without a replacement.
-    pub fn may_end(self) -> bool {
+    pub fn may_end(&self) -> bool {
         matches!(self.restart_condition(), "none" | "on-failure")
     }
 
-    pub fn has_constraint(self, wanted: &str) -> bool {
+    pub fn has_constraint(&self, wanted: &str) -> bool {
         self.constraints().any(|constraint| constraint == wanted)
     }
 
     /// The replica count of a replicated service, which is one if the specification names none.
-    pub fn replicas_or_one(self) -> Option<u64> {
+    pub fn replicas_or_one(&self) -> Option<u64> {
         self.is_replicated().then(|| self.replicas().unwrap_or(1))
     }
 
-    pub fn is_job(self) -> bool {
+    pub fn is_job(&self) -> bool {
         self.is_replicated_job() || self.is_global_job()
     }
 
     /// Whether an update starts the new task before it stops the old one.
-    pub fn starts_first(self) -> bool {
+    pub fn starts_first(&self) -> bool {
         self.update_order() == "start-first"
     }
 
-    pub fn set_label(spec: &mut Value, key: &str, value: impl Into<Value>) {
-        spec["Labels"][key] = value.into();
+    pub fn set_label(&mut self, key: &str, value: impl Into<Value>) {
+        self["Labels"][key] = value.into();
     }
 
-    pub fn remove_label(spec: &mut Value, key: &str) {
-        if let Some(labels) = spec.get_mut("Labels").and_then(Value::as_object_mut) {
+    pub fn remove_label(&mut self, key: &str) {
+        if let Some(labels) = self.get_mut("Labels").and_then(Value::as_object_mut) {
             labels.remove(key);
         }
+    }
+
+    /// The networks for a one-off copy of a service. Without their aliases, the service's name never resolves to the
+    /// copy.
+    pub(crate) fn networks_without_aliases(&self) -> Value {
+        let networks = self.template().0.get("Networks");
+        items(networks.unwrap_or(&self["Networks"]))
+            .map(|old| json!({ "Target": old["Target"], "DriverOpts": old["DriverOpts"] }))
+            .collect()
     }
 }
 
@@ -213,21 +245,6 @@ impl<'j> PortView<'j> {
     }
 }
 
-pub fn find_service<'j>(services: &'j [Value], name: &str) -> Option<&'j Value> {
-    let mut services = services.iter();
-    services.find(|service| ServiceView(service).name() == name)
-}
-
-/// A service's present and previous specification. The latter is null before the first update.
-pub fn both_specs(service: &Value) -> [&Value; 2] {
-    let service = ServiceView(service);
-    [service.spec().0, service.previous_spec().0]
-}
-
-/// The networks for a one-off copy of a service. Without their aliases, the service's name never resolves to the copy.
-pub(crate) fn networks_without_aliases(spec: &Value) -> Value {
-    let networks = SpecView(spec).template().0.get("Networks");
-    let networks = items(networks.unwrap_or(&spec["Networks"]));
-    let plain = |old: &Value| json!({ "Target": old["Target"], "DriverOpts": old["DriverOpts"] });
-    networks.map(plain).collect()
+pub fn find_service<'j>(services: &'j [Service], name: &str) -> Option<&'j Service> {
+    services.iter().find(|service| service.name() == name)
 }

@@ -48,20 +48,7 @@ views! {
     }
 }
 
-labeled!(NetworkView, FileView);
-
-/// The specification of a service, a task, a node, a config, a secret or the Swarm.
-pub fn spec_of(object: &Value) -> &Value {
-    &object["Spec"]
-}
-
-pub fn spec_mut(object: &mut Value) -> &mut Value {
-    &mut object["Spec"]
-}
-
-pub fn into_spec(mut object: Value) -> Value {
-    spec_mut(&mut object).take()
-}
+labeled!(Self: NetworkView<'j>, FileView<'j>);
 
 /// The name of each network, by its ID.
 pub fn network_names(networks: &[Value]) -> BTreeMap<String, String> {

@@ -3,8 +3,7 @@ use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
 use super::*;
-use crate::spec::node::NodeView;
-use crate::spec::task::TaskView;
+use crate::spec::{Node, Service, Spec, Task};
 
 /// Bollard's models are generated from Docker's API definition, and ignore unknown keys. No key accepts a fraction, so
 /// a model knows a key if it refuses a fraction there, and accepts one under another key of the same object.
@@ -29,8 +28,8 @@ fn unknown<Model: DeserializeOwned>(keys: &[&[&str]]) -> Vec<String> {
 #[test]
 fn every_key_of_a_view_is_in_dockers_api_definition() {
     let found = [
-        unknown::<models::Service>(ServiceView::KEYS),
-        unknown::<models::ServiceSpec>(SpecView::KEYS),
+        unknown::<models::Service>(Service::KEYS),
+        unknown::<models::ServiceSpec>(Spec::KEYS),
         unknown::<models::TaskSpec>(TemplateView::KEYS),
         unknown::<models::ResourceObject>(ResourcesView::KEYS),
         unknown::<models::TaskSpecContainerSpec>(ContainerSpecView::KEYS),
@@ -38,8 +37,8 @@ fn every_key_of_a_view_is_in_dockers_api_definition() {
         unknown::<models::Mount>(MountView::KEYS),
         unknown::<models::EndpointPortConfig>(PortView::KEYS),
         unknown::<models::NetworkAttachmentConfig>(AttachmentView::KEYS),
-        unknown::<models::Task>(TaskView::KEYS),
-        unknown::<models::Node>(NodeView::KEYS),
+        unknown::<models::Task>(Task::KEYS),
+        unknown::<models::Node>(Node::KEYS),
         unknown::<models::NodeSpec>(NodeSpecView::KEYS),
         unknown::<models::Swarm>(ClusterView::KEYS),
         unknown::<models::NetworkInspect>(NetworkView::KEYS),
@@ -59,8 +58,7 @@ fn every_key_of_a_view_is_in_dockers_api_definition() {
 
 #[test]
 fn a_missing_or_mistyped_value_reads_as_empty() {
-    let spec = json!({ "Name": 7, "Labels": [], "TaskTemplate": { "Networks": "front" } });
-    let spec = SpecView(&spec);
+    let spec = Spec(json!({ "Name": 7, "Labels": [], "TaskTemplate": { "Networks": "front" } }));
     assert_eq!(spec.name(), "");
     assert_eq!(spec.find_label("a"), None);
     assert_eq!(spec.networks().count(), 0);
@@ -69,11 +67,11 @@ fn a_missing_or_mistyped_value_reads_as_empty() {
 
 #[test]
 fn an_edit_keeps_the_keys_that_no_view_knows() {
-    let mut spec = json!({ "TaskTemplate": { "ContainerSpec": { "Future": 1 } } });
-    SpecView::set_image(&mut spec, "web:2");
-    SpecView::set_label(&mut spec, "a", "b");
+    let mut spec = Spec(json!({ "TaskTemplate": { "ContainerSpec": { "Future": 1 } } }));
+    spec.set_image("web:2");
+    spec.set_label("a", "b");
     let container = json!({ "Future": 1, "Image": "web:2" });
     let expected =
         json!({ "Labels": { "a": "b" }, "TaskTemplate": { "ContainerSpec": container } });
-    assert_eq!(spec, expected);
+    assert_eq!(spec.0, expected);
 }

@@ -1,6 +1,7 @@
 use serde_json::json;
 
 use super::*;
+use crate::spec::Service;
 
 fn service(stack: &str, mount: &Value) -> Value {
     let task =
@@ -16,7 +17,7 @@ fn mount(driver: &Value) -> Value {
 fn shop(mount: &Value, network: Value) -> Stack {
     Stack {
         name: "shop".to_owned(),
-        services: [("shop_db".to_owned(), service("shop", mount))].into(),
+        services: [("shop_db".to_owned(), Spec(service("shop", mount)))].into(),
         networks: [("back".to_owned(), network)].into(),
         ..Stack::default()
     }
@@ -33,7 +34,7 @@ fn a_changed_network_is_refused_while_it_is_in_use_and_replaced_otherwise() {
         "Options": { "encrypted": "", "com.docker.network.driver.overlay.vxlanid_list": "4097" },
         "IPAM": { "Config": [{ "Subnet": "10.0.1.0/24", "Gateway": "10.0.1.1" }] },
     })];
-    let services = [json!({ "Spec": service("shop", &Value::Null) })];
+    let services = [Service(json!({ "Spec": service("shop", &Value::Null) }))];
     for (wanted, is_changed) in [
         (json!({ "Driver": "overlay" }), false),
         (json!({ "Options": { "encrypted": "true" } }), false),
@@ -117,7 +118,8 @@ fn a_volume_that_a_node_has_with_other_options_is_refused() {
 fn a_second_stack_on_a_volume_is_reported_until_it_has_been_deployed() {
     let data = mount(&Value::Null);
     let stack = shop(&data, Value::Null);
-    let [own, other] = ["shop", "staging"].map(|name| json!({ "Spec": service(name, &data) }));
+    let [own, other] =
+        ["shop", "staging"].map(|name| Service(json!({ "Spec": service(name, &data) })));
     assert_eq!(other_writers(&stack, std::slice::from_ref(&other)).len(), 1);
     assert_eq!(other_writers(&stack, &[own, other]), []);
 }

@@ -5,6 +5,7 @@ use std::net::IpAddr;
 
 use serde_json::{Value, json};
 
+use crate::spec::Spec;
 use crate::spec::image_copy::original;
 use crate::spec::json::{items, string};
 use crate::spec::labels::{ALLOWED_NAMES, ALLOWED_ROUTES, IMAGE_LABEL, STACK_LABEL};
@@ -88,7 +89,7 @@ fn is_unset(path: &str, name: &str, value: &Value) -> bool {
 }
 
 /// Returns the specification without its unset fields, and with its sets in sorted order.
-pub(super) fn canonical(spec: &Value) -> Value {
+pub(super) fn canonical(spec: &Spec) -> Value {
     field("", spec)
 }
 

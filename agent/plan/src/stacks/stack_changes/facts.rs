@@ -9,9 +9,10 @@ use swarmer_core::model::duration;
 
 use super::canonical::{canonical, default, join};
 use super::name_in_file;
+use crate::spec::Spec;
 use crate::spec::json::items;
 use crate::spec::labels::STACK_LABEL;
-use crate::spec::views::{AttachmentView, MountView, PortView, SpecView};
+use crate::spec::views::{AttachmentView, MountView, PortView};
 
 /// Where Docker's API keeps the keys of Compose files; a longer path stands before a shorter one.
 /// What is not here has the same name in snake case.
@@ -101,9 +102,9 @@ impl Fact {
 /// The facts by their keys in the Compose file. Each port, network, mount, config and secret is one fact.
 pub(super) type Facts = BTreeMap<Vec<String>, Vec<Fact>>;
 
-pub(super) fn facts(spec: &Value) -> Facts {
-    let name = SpecView(spec).name();
-    let name = name_in_file(name, SpecView(spec).label(STACK_LABEL)).unwrap_or(name);
+pub(super) fn facts(spec: &Spec) -> Facts {
+    let name = spec.name();
+    let name = name_in_file(name, spec.label(STACK_LABEL)).unwrap_or(name);
     let mut facts = Facts::new();
     walk("", &canonical(spec), name, &mut facts);
     for list in facts.values_mut() {

@@ -5,6 +5,7 @@ use proptest::test_runner::RngSeed;
 use serde_json::{Value, json};
 
 use super::{Act, service_changes};
+use crate::spec::Spec;
 
 /// Each line has a field and its possible meanings, separated by ` | `. A meaning has its spellings, separated by
 /// ` = `: those of a Compose file, of the engine and of `docker service update`. `~` stands for the container's
@@ -30,12 +31,12 @@ fn fields() -> Vec<Field> {
 }
 
 /// Builds the specification in which each field has the meaning and the spelling with these numbers.
-fn spec(fields: &[Field], meanings: &[usize], spellings: &[usize]) -> Value {
-    let mut spec = json!({ "Name": "web" });
+fn spec(fields: &[Field], meanings: &[usize], spellings: &[usize]) -> Spec {
+    let mut spec = Spec(json!({ "Name": "web" }));
     for ((field, meaning), spelling) in fields.iter().zip(meanings).zip(spellings) {
         let meaning = &field.meanings[meaning % field.meanings.len()];
         let names = field.path.split('.');
-        *names.fold(&mut spec, |at, name| &mut at[name]) =
+        *names.fold(&mut spec.0, |at, name| &mut at[name]) =
             meaning[spelling % meaning.len()].clone();
     }
     spec

@@ -1,11 +1,12 @@
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::*;
+use crate::spec::Spec;
 use crate::spec::labels::{IMAGE_LABEL, STACK_LABEL};
 
 /// Three instances of nginx, as the Swarm has them.
-fn web() -> Value {
-    json!({
+fn web() -> Spec {
+    Spec(json!({
         "Name": "shop_web",
         "Labels": { STACK_LABEL: "shop", IMAGE_LABEL: "nginx:1.27" },
         "TaskTemplate": {
@@ -20,7 +21,7 @@ fn web() -> Value {
         },
         "Mode": { "Replicated": { "Replicas": 3 } },
         "EndpointSpec": { "Mode": "vip" },
-    })
+    }))
 }
 
 /// What a change of `wanted` does to `web`, in a few words.
@@ -148,10 +149,10 @@ fn a_start_interval_that_an_old_engine_has_dropped_is_no_change() {
 }
 
 /// `web` with this value at a path such as `Mode.Replicated`. `~` stands for the container's settings.
-fn web_with(path: &str, value: &Value) -> Value {
+fn web_with(path: &str, value: &Value) -> Spec {
     let mut spec = web();
     let path = path.replace('~', "TaskTemplate.ContainerSpec");
-    *path.split('.').fold(&mut spec, |at, name| &mut at[name]) = value.clone();
+    *path.split('.').fold(&mut spec.0, |at, name| &mut at[name]) = value.clone();
     spec
 }
 

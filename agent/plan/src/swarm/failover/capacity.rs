@@ -3,14 +3,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use serde_json::Value;
-
 use super::service::ReplicatedService;
 use crate::spec::json::{items, string};
-use crate::spec::node::NodeView;
-use crate::spec::placement::{has_platform, meets};
-use crate::spec::task::{TaskState, TaskView};
+use crate::spec::task::TaskState;
 use crate::spec::views::{List, PortView, TemplateView};
+use crate::spec::{Node, Task};
 use crate::swarm::SwarmNode;
 
 /// What one task takes from its node.
@@ -55,8 +52,7 @@ pub struct WantedTask {
 
 impl WantedTask {
     /// Reads a task as Docker lists it. `service` is its service, which has the ports before the task starts.
-    pub fn read(task: &Value, service: Option<&ReplicatedService>, overdue: bool) -> Self {
-        let task = TaskView::of(task);
+    pub fn read(task: &Task, service: Option<&ReplicatedService>, overdue: bool) -> Self {
         let mut demand = Demand::read(task.template(), task.host_ports());
         let ports = service
             .iter()
@@ -123,7 +119,7 @@ pub(super) struct Capacity<'a> {
 }
 
 struct Load<'a> {
-    node: &'a Value,
+    node: &'a Node,
     used: Demand,
     /// The number of tasks by service id.
     tasks: BTreeMap<String, u64>,
@@ -176,10 +172,10 @@ impl Load<'_> {
     fn fits(&self, service: &ReplicatedService) -> bool {
         let placement = &service.placement;
         let demand = &service.demand;
-        let total = NodeView(self.node).resources();
+        let total = self.node.resources();
         let limit = placement["MaxReplicas"].as_u64().filter(|most| *most > 0);
-        items(&placement["Constraints"]).all(|constraint| meets(self.node, string(constraint)))
-            && has_platform(self.node, &placement["Platforms"])
+        items(&placement["Constraints"]).all(|constraint| self.node.meets(string(constraint)))
+            && self.node.has_platform(&placement["Platforms"])
             && limit.is_none_or(|most| self.count(&service.id) < most)
             && demand.host_ports.is_disjoint(&self.used.host_ports)
             && demand.nano_cpus <= total.nano_cpus().saturating_sub(self.used.nano_cpus)

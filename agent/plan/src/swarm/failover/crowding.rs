@@ -1,14 +1,11 @@
 //! Finds the services whose replicas all run on one node although another node could run one. That is what a
 //! failover or a reboot leaves behind.
 
-use serde_json::Value;
-
 use super::capacity::{Capacity, WantedTask};
 use super::service::{ReplicatedService, UpdateState};
-use crate::spec::json::{TasksByService, items};
-use crate::spec::node::NodeView;
-use crate::spec::task::{TaskState, TaskView};
-use crate::spec::views::ServiceView;
+use crate::spec::json::TasksByService;
+use crate::spec::task::TaskState;
+use crate::spec::{Node, Service, Task};
 use crate::swarm::SwarmNode;
 
 /// The tasks must have run for this many milliseconds.
@@ -16,17 +13,17 @@ const STEADY: u64 = 30_000;
 
 /// Returns each such service's name and its node's ID. The arguments are Docker's listings.
 pub fn crowded<'l>(
-    services: &'l Value,
-    tasks: &'l Value,
-    nodes: &Value,
+    services: &'l [Service],
+    tasks: &'l [Task],
+    nodes: &[Node],
     now: u64,
 ) -> Vec<(&'l str, &'l str)> {
-    let wanted = || items(tasks).filter(|task| TaskView::of(task).is_wanted());
+    let wanted = || tasks.iter().filter(|task| task.is_wanted());
     let by_service = TasksByService::new(wanted());
-    let found = items(services).filter_map(|listed| {
-        let own: Vec<_> = by_service.of(listed).map(TaskView::of).collect();
+    let found = services.iter().filter_map(|listed| {
+        let own: Vec<_> = by_service.of(listed).collect();
         let [first, _, ..] = own[..] else { return None };
-        let is_there = |task: &TaskView| {
+        let is_there = |task: &&Task| {
             let age = now.saturating_sub(task.since());
             task.node_id() == first.node_id() && task.state() == TaskState::Running && age >= STEADY
         };
@@ -34,11 +31,11 @@ pub fn crowded<'l>(
         if service.obstacle.is_some() || service.update != UpdateState::Settled {
             return None;
         }
-        let others = items(nodes).map(NodeView);
+        let others = nodes.iter();
         let others = others.filter(|node| node.is_schedulable() && node.id() != first.node_id());
         let others = others.map(|node| SwarmNode {
             id: node.id().to_owned(),
-            inspect: node.0.clone(),
+            inspect: node.clone(),
             ..SwarmNode::default()
         });
         let others: Vec<SwarmNode> = others.collect();
@@ -46,13 +43,14 @@ pub fn crowded<'l>(
             .map(|task| WantedTask::read(task, None, false))
             .collect();
         let has_capacity = Capacity::new(others.iter(), &load).reserve(&service, 1) == 1;
-        has_capacity.then(|| (ServiceView(listed).name(), first.node_id()))
+        has_capacity.then(|| (listed.name(), first.node_id()))
     });
     found.collect()
 }
 
 #[cfg(test)]
 mod tests {
+    use serde::Deserialize;
     use serde_json::json;
 
     use super::*;
@@ -92,7 +90,10 @@ mod tests {
                 "TaskTemplate": { "Placement": {}, "Resources": {}, "ContainerSpec": {} } });
             let mut all = json!({ "services": [{ "ID": "w", "Spec": spec }], "tasks": [task, task], "nodes": [node("a"), node("b")] });
             *all.pointer_mut(path).unwrap() = value;
-            let found = crowded(&all["services"], &all["tasks"], &all["nodes"], 60_000);
+            let services = Vec::deserialize(&all["services"]).unwrap();
+            let tasks = Vec::deserialize(&all["tasks"]).unwrap();
+            let nodes = Vec::deserialize(&all["nodes"]).unwrap();
+            let found = crowded(&services, &tasks, &nodes, 60_000);
             assert_eq!(found == [("web", "a")], is_crowded, "{path}: {found:?}");
         }
     }

@@ -5,8 +5,9 @@ use serde_json::Value;
 use super::NoFailover;
 use super::capacity::Demand;
 use super::image_volumes::image_key;
-use crate::spec::replicas::{FAILOVER_LABEL, PASSING, Replicas, TEMPORARY_REPLICAS, is_half_way};
-use crate::spec::views::{MountView, ServiceView, SpecView};
+use crate::spec::replicas::{FAILOVER_LABEL, PASSING, Replicas, TEMPORARY_REPLICAS};
+use crate::spec::views::MountView;
+use crate::spec::{Service, Spec};
 
 /// The state of a service's rolling update or rollback.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -49,9 +50,9 @@ pub struct ReplicatedService {
 
 impl ReplicatedService {
     /// Reads a service as Docker lists it. `None`: it is not replicated.
-    pub fn read(service: &Value, quiet: bool) -> Option<Self> {
+    pub fn read(service: &Service, quiet: bool) -> Option<Self> {
         let replicas = Replicas::of_service(service)?;
-        let view = ServiceView(service);
+        let view = service;
         let id = Some(view.id()).filter(|id| !id.is_empty())?;
         let spec = view.spec();
         let previous = view.previous_spec();
@@ -72,7 +73,7 @@ impl ReplicatedService {
             surplus: false,
             obstacle: obstacle(spec),
             scaled: spec.has_label(TEMPORARY_REPLICAS) && replicas.stand_ins == 0,
-            half_way: is_half_way(service),
+            half_way: service.is_half_way(),
             follows_failover,
             counts_differ: view.running_tasks() != view.desired_tasks(),
             image_key: image_key(id, spec.image()),
@@ -82,7 +83,7 @@ impl ReplicatedService {
     }
 }
 
-fn obstacle(spec: SpecView) -> Option<NoFailover> {
+fn obstacle(spec: &Spec) -> Option<NoFailover> {
     let is_on = |value: &str| ["on", "true"].contains(&value.trim().to_lowercase().as_str());
     // A read-only volume counts too, because it would be empty on another node.
     let keeps_data = |mount: MountView| match mount.kind() {

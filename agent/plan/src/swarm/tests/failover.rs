@@ -3,6 +3,7 @@ use serde_json::{Value, json};
 
 use super::*;
 use crate::spec::replicas::{FAILOVER_LABEL, PASSING, Replicas, TEMPORARY_REPLICAS};
+use crate::spec::{Node, Service, Task};
 
 /// Services that get no temporary replicas, or fewer.
 mod obstacles;
@@ -10,7 +11,7 @@ mod obstacles;
 /// The leader `sa`, the manager `sb` and the worker `sw`, with services and tasks as Docker lists them.
 struct World {
     scenario: Scenario,
-    services: Vec<Value>,
+    services: Vec<Service>,
     /// Service, slot and node. A pending task has no node.
     tasks: Vec<(&'static str, u64, &'static str)>,
     quiet: bool,
@@ -21,8 +22,8 @@ struct World {
 
 type Change = fn(&mut World);
 
-fn service(id: &str, replicas: u64) -> Value {
-    json!({
+fn service(id: &str, replicas: u64) -> Service {
+    Service(json!({
         "ID": id,
         "Spec": {
             "Name": id,
@@ -31,7 +32,7 @@ fn service(id: &str, replicas: u64) -> Value {
             "TaskTemplate": { "ContainerSpec": { "Image": "app:1" } },
         },
         "ServiceStatus": { "RunningTasks": 0, "DesiredTasks": replicas },
-    })
+    }))
 }
 
 fn unreachable() -> FailoverReason {
@@ -50,14 +51,14 @@ impl World {
             starting: Vec::new(),
         };
         for (id, last) in [("sa", 1), ("sb", 2), ("sw", 9)] {
-            world.scenario.node(id).inspect = json!({
+            world.scenario.node(id).inspect = Node(json!({
                 "Status": { "Addr": format!("10.0.0.{last}") },
                 "Description": {
                     "Hostname": id,
                     "Platform": { "OS": "linux", "Architecture": "x86_64" },
                     "Resources": { "NanoCPUs": 100, "MemoryBytes": 100 },
                 },
-            });
+            }));
         }
         world.report(&[("api", "app:1", false), ("web", "app:1", false)]);
         world.scenario.members.get_mut(&W).unwrap().status = MemberStatus::Lapsed;
@@ -134,7 +135,7 @@ impl World {
         let tasks = self.tasks.iter().map(|(id, slot, node)| {
             let at = services.iter().position(|service| service.id == *id).unwrap();
             let spec = &self.services[at]["Spec"]["TaskTemplate"];
-            let state = if self.starting.contains(slot) { "starting" } else { "running" }; let task = json!({ "Status": { "State": state }, "ServiceID": id, "Slot": slot, "NodeID": node, "Spec": spec });
+            let state = if self.starting.contains(slot) { "starting" } else { "running" }; let task = Task(json!({ "Status": { "State": state }, "ServiceID": id, "Slot": slot, "NodeID": node, "Spec": spec }));
             WantedTask::read(&task, Some(&services[at]), true)
         });
         let tasks = tasks.collect();

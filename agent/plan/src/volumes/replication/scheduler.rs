@@ -5,7 +5,6 @@ use std::collections::BTreeSet;
 use swarmer_core::model::NodeId;
 
 use super::pair::{Pair, PairState};
-use crate::spec::node::NodeView;
 use crate::spec::one_off::is_run;
 use crate::volumes::records::{Volume, VolumeJobKind, VolumeRequest, Volumes};
 use crate::volumes::scheduler::{Job, Next};
@@ -149,7 +148,7 @@ fn needs_standby(view: &VolumesInput<'_>, pair: &Pair) -> bool {
     node.holdings.as_ref().is_some_and(|all| all.leaving)
         || pair.has_lost_standby() && pair.owner.report.is_mounted
         || is_stuck && has_lasted(pair.progressed)
-        || pair.obstacle.is_some() && has_lasted(NodeView(&node.swarm).updated())
+        || pair.obstacle.is_some() && has_lasted(node.swarm.updated())
 }
 
 fn job(
@@ -220,12 +219,12 @@ pub fn review_pairs(view: &VolumesInput<'_>, all: &mut Volumes) {
             pair.obstacle = Some(format!("{} is not in the Swarm", pair.standby.name));
             continue;
         };
-        pair.obstacle = if NodeView(&standby.swarm).is_drained() {
+        pair.obstacle = if standby.swarm.is_drained() {
             Some(format!("{} is drained", standby.name))
         } else {
             view.unmet_constraint(&group, standby)
         };
-        let is_down = |node: &Node| NodeView(&node.swarm).is_down() && node.holdings.is_none();
+        let is_down = |node: &Node| node.swarm.is_down() && node.holdings.is_none();
         let is_needed = (view.node(pair.owner.node).is_some_and(is_down)
             || pair.owner.report.is_deleted && !pair.standby.report.is_deleted
             || meeting_place == Some(standby.id))

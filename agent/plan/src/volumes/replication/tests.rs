@@ -427,7 +427,7 @@ fn a_group_that_a_handover_has_split_is_gathered() {
         serde_json::json!({ "Spec": { "Availability": "active" }, "Status": { "State": "ready" } });
     let nodes = [1, 2].map(|number| Node {
         id: node(number),
-        swarm: swarm.clone(),
+        swarm: crate::spec::Node(swarm.clone()),
         ..Node::default()
     });
     let before = cluster.all.clone();

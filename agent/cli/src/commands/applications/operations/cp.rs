@@ -5,10 +5,9 @@ use std::io::{self, Seek as _};
 use std::path::{Path, PathBuf};
 
 use clap::Args;
-use serde_json::{Value, json};
+use serde_json::json;
 use swarmer_plan::operations::selection::name;
-use swarmer_plan::spec::stopped::is_stopped;
-use swarmer_plan::spec::views::{SpecView, spec_of};
+use swarmer_plan::spec::Service;
 
 use super::archive::{Source, Stamps};
 use super::runner::in_temporary_container;
@@ -91,7 +90,7 @@ pub(crate) async fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<
     let services = Services::load(&arguments.project, connect).await?;
     let service = services.one(wanted)?;
     let name = name(service);
-    let spec = spec_of(service);
+    let spec = service.spec();
     let copy = async |containers: &[Container]| match (is_upload, containers) {
         (false, [container, ..]) => download(arguments, container, path).await,
         _ if from == STREAM => upload_stream(containers, path).await,
@@ -106,7 +105,7 @@ pub(crate) async fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<
         })
     };
     progress::set(&format!("Copying {from} to {to}"));
-    if !is_stopped(spec) && SpecView(spec).replicas() != Some(0) {
+    if !spec.is_stopped() && spec.replicas() != Some(0) {
         copy(&containers(&services, service, arguments.index, is_upload).await?).await?;
     } else if is_upload && !is_mounted(spec, path) {
         return Err(Failure::new(
@@ -131,7 +130,7 @@ pub(crate) async fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<
 
 async fn containers(
     services: &Services,
-    service: &Value,
+    service: &Service,
     index: Option<u64>,
     is_upload: bool,
 ) -> Result<Vec<Container>, Failure> {

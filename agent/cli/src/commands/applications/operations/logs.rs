@@ -11,13 +11,11 @@ use std::io;
 use clap::Args;
 use futures_util::future::join_all;
 use printer::{Printer, Source};
-use serde_json::Value;
 use swarmer_plan::deploys::finished::{failure_code, is_finished};
 use swarmer_plan::operations::logs::{Line, keep_tails, parse_time};
 use swarmer_plan::operations::selection::{display_name, name};
-use swarmer_plan::spec::job_labels::is_template;
+use swarmer_plan::spec::Service;
 use swarmer_plan::spec::task::TaskState;
-use swarmer_plan::spec::views::{ServiceView, spec_of};
 use swarmer_runtime::task::clock;
 
 use super::log_streams::{LogStream, Range};
@@ -55,9 +53,9 @@ pub struct Arguments {
 
 impl Arguments {
     /// Describes the last period of the requested log for which the service has no container any more.
-    fn gap(&self, service: &Value, sources: &[Source]) -> Option<String> {
+    fn gap(&self, service: &Service, sources: &[Source]) -> Option<String> {
         let name = name(service);
-        let created = ServiceView(service).created();
+        let created = service.created();
         let mut covered = created;
         let mut gap = None;
         for Source { task, .. } in sources.iter().filter(|source| source.service == name) {
@@ -117,13 +115,13 @@ pub(crate) async fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<
     for service in &selected {
         let name = name(service);
         let has_log = sources.iter().any(|source| source.service == name);
-        if is_template(spec_of(service)) {
+        if service.spec().is_job_template() {
             printer.scheduled_job(name);
-        } else if !has_log && failure_code(spec_of(service)).is_some() {
+        } else if !has_log && failure_code(service.spec()).is_some() {
             printer.note(format!(
                 "{name} has failed, and its container was removed. `swarmer why {name}` shows its last lines."
             ));
-        } else if !has_log && is_finished(spec_of(service)) {
+        } else if !has_log && is_finished(service.spec()) {
             printer.note(format!(
                 "{name} has finished, and its container was removed together with its log."
             ));
@@ -159,10 +157,10 @@ pub(crate) async fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<
 /// The tasks of these services that have a container, oldest first.
 async fn sources(
     services: &Services,
-    selected: &[&Value],
+    selected: &[&Service],
     index: Option<u64>,
 ) -> Result<Vec<Source>, Failure> {
-    let ids = Vec::from_iter(selected.iter().map(|service| ServiceView(service).id()));
+    let ids = Vec::from_iter(selected.iter().map(|service| service.id()));
     let mut tasks = services.tasks(&ids).await?;
     tasks.retain(|task| !task.container.is_empty() && index.is_none_or(|index| task.slot == index));
     // The logs of a node that has left the cluster are gone with it.
@@ -172,11 +170,11 @@ async fn sources(
     let sources = tasks.into_iter().filter_map(|task| {
         let service = selected
             .iter()
-            .find(|service| ServiceView(service).id() == task.service_id)?;
+            .find(|service| service.id() == task.service_id)?;
         let short = display_name(service, services.project());
         let node = services.engines.node_name(&task.node);
         let replica = match task.slot {
-            _ if ServiceView(service).spec().is_replicated_job() => {
+            _ if service.spec().is_replicated_job() => {
                 format!("{short}-{}", task.slot + 1)
             }
             0 => format!("{short}-{node}"),

@@ -13,15 +13,12 @@ use swarmer_plan::operations::selection::{display_name, name};
 use swarmer_plan::operations::stop::StopProgress;
 use swarmer_plan::operations::task::Task;
 use swarmer_plan::risks::{Risk, WRITER_ADDED};
-use swarmer_plan::spec::job_labels::is_template;
 use swarmer_plan::spec::json::container_spec;
-use swarmer_plan::spec::node::{NodeView, find_node};
+use swarmer_plan::spec::node::find_node;
 use swarmer_plan::spec::pins::ServiceVolumes;
-use swarmer_plan::spec::replicas::is_half_way;
 use swarmer_plan::spec::slow_stop::stop_time;
-use swarmer_plan::spec::stopped::is_stopped;
 use swarmer_plan::spec::task::TaskState;
-use swarmer_plan::spec::views::{ServiceView, SpecView, find_service, spec_of};
+use swarmer_plan::spec::views::find_service;
 use swarmer_runtime::http_client::{Request, escape_path};
 use swarmer_runtime::task::clock;
 
@@ -131,7 +128,7 @@ pub(crate) async fn restart(
         let name = name(service);
         let short = display_name(service, services.project());
         let is_named = services.is_named(service, &arguments.services);
-        let summary = ServiceVolumes::of(name, spec_of(service));
+        let summary = ServiceVolumes::of(name, service.spec());
         let previous = services.tasks(&[name]).await?;
         let has_finished = previous
             .last()
@@ -140,7 +137,7 @@ pub(crate) async fn restart(
             output::note(&format!("{}. {}", obstacle.problem, obstacle.next));
             continue;
         }
-        if !is_named && is_template(spec_of(service)) {
+        if !is_named && service.spec().is_job_template() {
             output::note(&format!(
                 "{name} is skipped, because it is a scheduled job."
             ));
@@ -272,7 +269,7 @@ pub(super) async fn carry_out(
             if !options.detach || change.changes_order {
                 let service = find_service(&services.all, change.name);
                 let stop_time =
-                    service.and_then(|service| stop_time(container_spec(spec_of(service))));
+                    service.and_then(|service| stop_time(container_spec(service.spec())));
                 let extra = stop_time
                     .filter(|_| timeout == DEFAULT_TIMEOUT)
                     .unwrap_or_default();
@@ -331,13 +328,13 @@ async fn set_order(services: &Services, name: &str, order: &str) -> Result<(), F
     let update = async || {
         let found = services.inspect(name).await?;
         // The service has its previous specification until the agent makes the failover's second update.
-        if is_half_way(&found) {
+        if found.is_half_way() {
             return Ok(Poll::Waiting(format!("a failover is changing {name}")));
         }
-        let mut spec = spec_of(&found).clone();
-        SpecView::set_update_order(&mut spec, order);
-        let id = ServiceView(&found).id();
-        let version = ServiceView(&found).version();
+        let mut spec = found.spec().clone();
+        spec.set_update_order(order);
+        let id = found.id();
+        let version = found.version();
         let path = format!("/services/{id}/update?version={version}");
         engines.manager(Request::json("POST", &path, &spec)).await?;
         Ok(Poll::Done(()))
@@ -365,9 +362,9 @@ async fn wait(
     let mut failing_since = None;
     let poll = async || {
         let tasks = services.tasks(&[name]).await?;
-        let nodes = services.list("/nodes").await?;
+        let nodes = services.engines.list("/nodes").await?;
         // The tasks of a node whose engine is down keep their last state, even if its agent still runs.
-        let is_down = |id: &str| find_node(&nodes, id).is_some_and(|node| NodeView(node).is_down());
+        let is_down = |id: &str| find_node(&nodes, id).is_some_and(|node| node.is_down());
         let is_reachable = |id: &str| services.is_reachable(id) && !is_down(id);
         let remaining = tasks.iter().filter(|task| {
             let ran_before = change.previous.iter().any(|old| old.id == task.id);
@@ -413,7 +410,7 @@ async fn wait(
         let health = match (change.until, overview.health) {
             (Until::Stopped | Until::Written, _) => Health::Stopped,
             (Until::Running, Health::Stopped)
-                if is_stopped(spec_of(&services.inspect(name).await?)) =>
+                if services.inspect(name).await?.spec().is_stopped() =>
             {
                 let problem = format!("{}, but another command has stopped it again", change.done);
                 return Err(Failure::new(problem, &next));

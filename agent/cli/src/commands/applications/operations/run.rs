@@ -11,9 +11,9 @@ use serde_json::{Value, json};
 use swarmer_plan::operations::run::mounts::Mount;
 use swarmer_plan::operations::run::{MainProcess, Overrides, SHELL};
 use swarmer_plan::operations::start_check;
+use swarmer_plan::spec::Service;
 use swarmer_plan::spec::json::string;
 use swarmer_plan::spec::one_off::DETACHED;
-use swarmer_plan::spec::views::{ServiceView, SpecView, spec_of};
 use swarmer_runtime::http_client::Request;
 use tokio::signal::unix::SignalKind;
 
@@ -110,8 +110,8 @@ pub(crate) async fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<
         is_copying_in: Cell::new(false),
     };
     // With --from-project, only the deployed service has the restore's label.
-    let mut deployed = services.all.iter().map(spec_of);
-    let deployed = deployed.find(|spec| SpecView(spec).name() == ServiceView(service).name());
+    let mut deployed = services.all.iter().map(Service::spec);
+    let deployed = deployed.find(|spec| spec.name() == service.name());
     let mut risks = Vec::from_iter(deployed.and_then(start_check::missing_data));
     risks.extend(command.runner.plan.risk());
     if !risks.is_empty() && !arguments.yes.is_given() {

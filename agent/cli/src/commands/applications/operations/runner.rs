@@ -1,7 +1,7 @@
 //! Creates and removes the temporary copy of a service, for `swarmer run` and for `swarmer cp` of a stopped service.
 
 use parking_lot::Mutex;
-use serde_json::{Value, json};
+use serde_json::json;
 use swarmer_core::config::Secret;
 use swarmer_plan::operations::run::request::{RunRequest, own_files, run_stack};
 use swarmer_plan::operations::run::{
@@ -10,10 +10,9 @@ use swarmer_plan::operations::run::{
 use swarmer_plan::operations::selection::{name, stack};
 use swarmer_plan::operations::task::Task;
 use swarmer_plan::spec::image::ImageRef;
-use swarmer_plan::spec::node::NodeView;
 use swarmer_plan::spec::one_off::run_name;
 use swarmer_plan::spec::stack::Stack;
-use swarmer_plan::spec::views::{ServiceView, SpecView};
+use swarmer_plan::spec::{Node, Service, Spec};
 use swarmer_plan::volumes::Summary;
 use swarmer_runtime::http_client::Request;
 use swarmer_runtime::pki::random;
@@ -38,16 +37,16 @@ pub(super) struct Placement {
 }
 
 impl Placement {
-    pub(super) async fn load(services: &Services, service: &Value) -> Result<Self, Failure> {
+    pub(super) async fn load(services: &Services, service: &Service) -> Result<Self, Failure> {
         let deployed = services
             .all
             .iter()
             .map(name)
             .filter(|candidate| *candidate == name(service));
         let tasks = services.tasks(&Vec::from_iter(deployed)).await?;
-        let nodes = services.list("/nodes").await?;
-        let active = nodes.iter().filter(|node| NodeView(node).is_active());
-        let active = active.map(|node| NodeView(node).id().to_owned());
+        let nodes: Vec<Node> = services.engines.list("/nodes").await?;
+        let active = nodes.iter().filter(|node| node.is_active());
+        let active = active.map(|node| node.id().to_owned());
         Ok(Self {
             tasks,
             usable_nodes: active.filter(|id| services.is_reachable(id)).collect(),
@@ -56,7 +55,7 @@ impl Placement {
         })
     }
 
-    pub(super) fn plan<'a>(&'a self, service: &'a Value, overrides: &'a Overrides) -> Run<'a> {
+    pub(super) fn plan<'a>(&'a self, service: &'a Service, overrides: &'a Overrides) -> Run<'a> {
         Run {
             service,
             tasks: &self.tasks,
@@ -74,7 +73,7 @@ pub(super) struct Runner<'a> {
     /// `None`: the run is a copy of the deployed service.
     project: Option<&'a Stack>,
     /// The specification of the temporary service, from just before it is created.
-    created: Mutex<Option<Value>>,
+    created: Mutex<Option<Spec>>,
     pub(super) started: Mutex<Option<(Container, MainProcess)>>,
 }
 
@@ -91,7 +90,7 @@ impl<'a> Runner<'a> {
 
     /// The name of the temporary service.
     pub(super) fn created(&self) -> Option<String> {
-        Some(SpecView(self.created.lock().as_ref()?).name().to_owned())
+        Some(self.created.lock().as_ref()?.name().to_owned())
     }
 
     /// Does the work within a session, whose ID it gets, and then removes the temporary service.
@@ -136,7 +135,7 @@ impl<'a> Runner<'a> {
                     return Ok(Some(container));
                 }
             };
-            let image = ImageRef(ServiceView(self.plan.service).spec().image());
+            let image = ImageRef(self.plan.service.spec().image());
             let host = image.host().unwrap_or("docker.io");
             let own = docker_logins::of(&[host.to_owned()].into())?.remove(host);
             if login.is_some() || own.is_none() {
@@ -224,8 +223,10 @@ impl<'a> Runner<'a> {
             return;
         };
         let names = [name.as_str()];
-        let (tasks, nodes) =
-            tokio::join!(self.services.tasks(&names), self.services.list("/nodes"));
+        let (tasks, nodes) = tokio::join!(
+            self.services.tasks(&names),
+            self.services.engines.list("/nodes")
+        );
         let tasks = match tasks {
             Err(Failure::Refused { status: 404, .. }) => Vec::new(),
             Err(_) => return,
@@ -254,7 +255,7 @@ impl<'a> Runner<'a> {
         let created = self.created.lock().take();
         let started = self.started.lock().take();
         let Some(spec) = created else { return };
-        let service = format!("/services/{}", SpecView(&spec).name());
+        let service = format!("/services/{}", spec.name());
         for path in [service].into_iter().chain(own_files(&spec)) {
             match self.services.engines.manager(Request::delete(&path)).await {
                 Ok(_) | Err(Failure::Refused { status: 404, .. }) => {}
@@ -275,7 +276,7 @@ impl<'a> Runner<'a> {
 /// Gives `work` an idle container that has the service's image and volumes.
 pub(super) async fn in_temporary_container(
     services: &Services,
-    service: &Value,
+    service: &Service,
     work: impl AsyncFnOnce(Container) -> Result<(), Failure>,
 ) -> Result<(), Failure> {
     let placement = Placement::load(services, service).await?;

@@ -1,11 +1,12 @@
 //! Finds services and their tasks by the names on the command line.
 
-use serde_json::{Value, json};
+use serde_json::json;
 use swarmer_plan::operations::task::{Task, choose_replica};
 use swarmer_plan::operations::{Obstacle, selection};
 use swarmer_plan::risks::{Risk, SERVICE_OUTSIDE_PROJECT};
+use swarmer_plan::spec::Service;
 use swarmer_plan::spec::one_off::RUN_STACK_LABEL;
-use swarmer_plan::spec::views::{ContainerView, ServiceView};
+use swarmer_plan::spec::views::ContainerView;
 use swarmer_runtime::http_client::{Request, escape};
 
 use crate::client::connect::Connect;
@@ -25,7 +26,7 @@ pub(super) struct Services {
     /// The command line names the stack, so no name may select a service outside it.
     is_confined: bool,
     /// The services when the command began.
-    pub(super) all: Vec<Value>,
+    pub(super) all: Vec<Service>,
 }
 
 impl Services {
@@ -56,11 +57,10 @@ impl Services {
     }
 
     /// Lists the services that this command may select.
-    pub(super) async fn current(&self) -> Result<Vec<Value>, Failure> {
-        let mut all = self.list("/services").await?;
+    pub(super) async fn current(&self) -> Result<Vec<Service>, Failure> {
+        let mut all = self.engines.list("/services").await?;
         all.retain(|service| {
-            let stack =
-                selection::stack(service).or(ServiceView(service).find_label(RUN_STACK_LABEL));
+            let stack = selection::stack(service).or(service.find_label(RUN_STACK_LABEL));
             !self.is_confined || stack == self.project()
         });
         Ok(all)
@@ -70,12 +70,12 @@ impl Services {
         self.project.as_deref()
     }
 
-    pub(super) fn one(&self, name: &str) -> Result<&Value, Failure> {
+    pub(super) fn one(&self, name: &str) -> Result<&Service, Failure> {
         Ok(selection::one(&self.all, self.project(), name)?)
     }
 
     /// Whether the command line names the service itself, and not only its stack or its project.
-    pub(super) fn is_named(&self, service: &Value, wanted: &[String]) -> bool {
+    pub(super) fn is_named(&self, service: &Service, wanted: &[String]) -> bool {
         let names = [
             selection::name(service),
             selection::display_name(service, self.project()),
@@ -84,7 +84,7 @@ impl Services {
     }
 
     /// The risk of changing a service that does not belong to the project.
-    pub(super) fn outside_project(&self, service: &Value) -> Option<Risk> {
+    pub(super) fn outside_project(&self, service: &Service) -> Option<Risk> {
         let project = self.project()?;
         let name = selection::name(service);
         let is_outside = name == selection::display_name(service, Some(project));
@@ -92,20 +92,8 @@ impl Services {
         is_outside.then(|| Risk::new(SERVICE_OUTSIDE_PROJECT, what))
     }
 
-    pub(super) fn several(&self, names: &[String]) -> Result<Vec<&Value>, Failure> {
+    pub(super) fn several(&self, names: &[String]) -> Result<Vec<&Service>, Failure> {
         Ok(selection::several(&self.all, self.project(), names)?)
-    }
-
-    pub(super) async fn list(&self, path: &str) -> Result<Vec<Value>, Failure> {
-        let listed = self.engines.manager(Request::get(path)).await?;
-        match listed {
-            Value::Array(all) => Ok(all),
-            Value::Null => Ok(Vec::new()),
-            _ => Err(Failure::new(
-                format!("Docker's response to GET {path} is not a list"),
-                "Try again.",
-            )),
-        }
     }
 
     /// The tasks of the services with these full names or IDs, oldest first.
@@ -114,17 +102,20 @@ impl Services {
             return Ok(Vec::new());
         }
         let filters = escape(&json!({ "service": services }).to_string());
-        let listed = self.list(&format!("/tasks?filters={filters}")).await?;
-        Ok(Task::list(&listed.into()))
+        let listed = self
+            .engines
+            .list(&format!("/tasks?filters={filters}"))
+            .await?;
+        Ok(Task::list(&listed))
     }
 
     /// Reads the service with this full name again.
-    pub(super) async fn inspect(&self, name: &str) -> Result<Value, Failure> {
+    pub(super) async fn inspect(&self, name: &str) -> Result<Service, Failure> {
         if !self.engines.is_operator() {
-            return Ok(selection::one(&self.list("/services").await?, None, name)?.clone());
+            return Ok(selection::one(&self.engines.list("/services").await?, None, name)?.clone());
         }
         let path = format!("/services/{name}");
-        self.engines.manager(Request::get(&path)).await
+        self.engines.manager(Request::get(&path)).await.map(Service)
     }
 
     pub(super) fn is_reachable(&self, node: &str) -> bool {

@@ -3,17 +3,15 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use clap::Args;
-use serde_json::{Value, json};
+use serde_json::json;
 use swarmer_plan::deploys::finished::is_finished;
 use swarmer_plan::operations::change_check::unstoppable;
 use swarmer_plan::operations::selection::{display_name, name};
 use swarmer_plan::operations::stop::{Dependencies, start_rank, with_dependencies};
 use swarmer_plan::operations::task::Task;
-use swarmer_plan::spec::job_labels::is_template;
 use swarmer_plan::spec::json::entries;
-use swarmer_plan::spec::stopped::is_stopped;
 use swarmer_plan::spec::task::TaskState;
-use swarmer_plan::spec::views::{SpecView, spec_of};
+use swarmer_plan::spec::{Service, Spec};
 use swarmer_runtime::http_client::Request;
 
 use super::restart::{Change, Options, Until, carry_out, check, confirm, report};
@@ -60,7 +58,7 @@ pub(crate) async fn stop(arguments: &StopArguments, connect: &Connect<'_>) -> Re
     for service in services.several(&arguments.services)? {
         let name = name(service);
         let is_named = services.is_named(service, &arguments.services);
-        let spec = spec_of(service);
+        let spec = service.spec();
         let previous = services.tasks(&[name]).await?;
         if !is_active(spec, &previous) {
             output::note(&format!("{name} is not running."));
@@ -77,7 +75,7 @@ pub(crate) async fn stop(arguments: &StopArguments, connect: &Connect<'_>) -> Re
         if !is_named {
             risks.extend(services.outside_project(service));
         }
-        let rank = if is_template(spec) {
+        let rank = if spec.is_job_template() {
             usize::MAX
         } else {
             start_rank(name, &dependencies)
@@ -118,12 +116,12 @@ pub(crate) async fn abort_job(
     };
     let found = services.one(wanted).ok();
     let Some(service) = found.filter(|service| {
-        !is_template(spec_of(service)) && unstoppable(spec_of(service)).is_some()
+        !service.spec().is_job_template() && unstoppable(service.spec()).is_some()
     }) else {
         return Ok(false);
     };
     let name = name(service);
-    let is_running = is_active(spec_of(service), &services.tasks(&[name]).await?);
+    let is_running = is_active(service.spec(), &services.tasks(&[name]).await?);
     if is_running {
         services
             .engines
@@ -139,14 +137,14 @@ pub(crate) async fn abort_job(
 }
 
 /// Whether the service runs, or is going to. A command that has ended is left alone, because a start would repeat it.
-fn is_active(spec: &Value, tasks: &[Task]) -> bool {
+fn is_active(spec: &Spec, tasks: &[Task]) -> bool {
     let has_task = tasks
         .iter()
         .any(|task| task.is_running() || task.is_wanted && !task.has_ended());
     let last = tasks.last().map(Task::state);
-    let has_completed = SpecView(spec).may_end() && last == Some(TaskState::Complete);
-    let is_idle = is_stopped(spec)
-        || SpecView(spec).replicas() == Some(0) && !is_template(spec)
+    let has_completed = spec.may_end() && last == Some(TaskState::Complete);
+    let is_idle = spec.is_stopped()
+        || spec.replicas() == Some(0) && !spec.is_job_template()
         || has_completed
         || unstoppable(spec).is_some();
     has_task || !is_idle
@@ -170,8 +168,8 @@ pub(crate) async fn start(
         .filter(|service| needed.contains(name(service)))
     {
         let name = name(service);
-        let spec = spec_of(service);
-        if !is_stopped(spec) {
+        let spec = service.spec();
+        if !spec.is_stopped() {
             if selected.contains(name) {
                 output::note(&not_stopped(service, services.project()));
             }
@@ -189,7 +187,7 @@ pub(crate) async fn start(
                 previous: services.tasks(&[name]).await?,
                 kept: usize::MAX,
                 changes_order: false,
-                until: if is_template(spec) {
+                until: if spec.is_job_template() {
                     Until::Written
                 } else {
                     Until::Running
@@ -217,10 +215,10 @@ pub(crate) async fn start(
     report(steps.values().flatten(), connect.json())
 }
 
-fn not_stopped(service: &Value, project: Option<&str>) -> String {
+fn not_stopped(service: &Service, project: Option<&str>) -> String {
     let name = name(service);
-    let spec = spec_of(service);
-    if SpecView(spec).replicas() == Some(0) && !is_template(spec) && !is_finished(spec) {
+    let spec = service.spec();
+    if spec.replicas() == Some(0) && !spec.is_job_template() && !is_finished(spec) {
         format!(
             "{name} was scaled to 0 replicas. Start it with `swarmer scale {}=1`.",
             display_name(service, project)

@@ -15,8 +15,7 @@ use hyper::client::conn::http1;
 use hyper::header::{CONTENT_TYPE, HOST};
 use hyper_util::rt::TokioIo;
 use serde::Deserialize;
-use serde_json::Value;
-use swarmer_plan::spec::views::SpecView;
+use swarmer_plan::spec::Spec;
 use swarmer_runtime::http_client::{Request, escape};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::task::{JoinHandle, spawn_blocking};
@@ -43,9 +42,9 @@ struct Stat {
 }
 
 /// Whether a path in the service's containers is in a volume or a directory of the host.
-pub(super) fn is_mounted(spec: &Value, path: &str) -> bool {
+pub(super) fn is_mounted(spec: &Spec, path: &str) -> bool {
     let path = Path::new("/").join(path);
-    let mut mounts = SpecView(spec).mounts();
+    let mut mounts = spec.mounts();
     mounts.any(|mount| !mount.source().is_empty() && path.starts_with(mount.target()))
 }
 

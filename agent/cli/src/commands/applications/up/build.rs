@@ -14,15 +14,14 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
-use serde_json::Value;
 use swarmer_api::responses::SiteStatus;
 use swarmer_compose::builds::identity::is_remote;
 use swarmer_compose::builds::platform;
 use swarmer_compose::{Build, Translation};
 use swarmer_plan::policy::host_access;
 use swarmer_plan::registry::CHANGED_SUFFIX;
+use swarmer_plan::spec::Node;
 use swarmer_plan::spec::choices::{ImageFacts, MountKind};
-use swarmer_runtime::http_client::Request;
 
 use self::builder::Builder;
 use self::context::Context;
@@ -90,7 +89,7 @@ pub(super) async fn images(
         None => Some(Engines::connect(connect).await?),
     };
     let nodes = match &engines {
-        Some(engines) => engines.manager(Request::get("/nodes")).await,
+        Some(engines) => engines.list("/nodes").await,
         None => connect::read(&connect.operator()?, "/v1/swarmer/projects-nodes").await,
     };
     let nodes = match nodes {
@@ -99,7 +98,7 @@ pub(super) async fn images(
             output::note(&format!(
                 "warning: cannot list the nodes, so the plan assumes the architecture amd64: {failure}"
             ));
-            Value::Null
+            Vec::new()
         }
         nodes => nodes?,
     };
@@ -165,7 +164,7 @@ struct Builds<'o> {
     engines: Option<Engines>,
     registry: Registry,
     /// The Swarm's nodes, as Docker lists them.
-    nodes: Value,
+    nodes: Vec<Node>,
     data: Vec<PathBuf>,
     translation: &'o Translation,
     /// The image of each service that exists now.

@@ -7,9 +7,9 @@ use futures_util::future::join_all;
 use serde_json::json;
 use swarmer_compose::{Note, Translation, set_image};
 use swarmer_plan::deploys::project::{ImageAnswer, ImageRequest, is_in_cluster_registry};
+use swarmer_plan::spec::Spec;
 use swarmer_plan::spec::choices::ImageFacts;
 use swarmer_plan::spec::labels::IMAGE_LABEL;
-use swarmer_plan::spec::views::SpecView;
 use swarmer_runtime::http_client::AgentClient;
 
 use super::build::{self, BuildOptions, BuiltImage};
@@ -52,7 +52,7 @@ pub(super) async fn prepare(
     let builds = &translation.builds;
     let services = translation.stack.services.iter();
     let named = services.filter(|(name, _)| !builds.iter().any(|it| it.services.contains(*name)));
-    let image = |spec| SpecView(spec).label(IMAGE_LABEL).to_owned();
+    let image = |spec: &Spec| spec.label(IMAGE_LABEL).to_owned();
     let named = named.map(|(service, spec)| (service.clone(), image(spec)));
     let named: BTreeMap<String, String> = named.collect();
     if options.pull && !dry_run {
@@ -162,8 +162,8 @@ impl Images {
             set_image(&mut translation.stack, service, &image.reference);
             let spec = translation.stack.services.get_mut(service);
             if let Some((spec, constraint)) = spec.zip(image.constraint.as_ref()) {
-                let all = SpecView(spec).constraints().chain([constraint.as_str()]);
-                SpecView::set_constraints(spec, Vec::from_iter(all.map(str::to_owned)));
+                let all = spec.constraints().chain([constraint.as_str()]);
+                spec.set_constraints(Vec::from_iter(all.map(str::to_owned)));
             }
         }
         if self.dry_run && !(self.unknown.is_empty() && self.unbuilt.is_empty()) {

@@ -1,8 +1,8 @@
 //! Translates one service of a project as `swarmer up` would, for `swarmer run`.
 
-use serde_json::Value;
 use swarmer_compose::{LoadedProject, Translation};
 use swarmer_plan::deploys::project::Command;
+use swarmer_plan::spec::Spec;
 use swarmer_plan::spec::stack::Stack;
 
 use super::build::BuildOptions;
@@ -38,13 +38,13 @@ impl OneService {
     }
 
     /// Returns the service's specification and the project's stack, without building or pulling anything.
-    pub(crate) async fn preview(self, connect: &Connect<'_>) -> Result<(Value, Stack), Failure> {
+    pub(crate) async fn preview(self, connect: &Connect<'_>) -> Result<(Spec, Stack), Failure> {
         let (spec, translation) = self.translate(connect, true).await?;
         Ok((spec, translation.stack))
     }
 
     /// Like [`Self::preview`], but builds the image, and prints the warnings about the service.
-    pub(crate) async fn prepare(self, connect: &Connect<'_>) -> Result<(Value, Stack), Failure> {
+    pub(crate) async fn prepare(self, connect: &Connect<'_>) -> Result<(Spec, Stack), Failure> {
         let service = self.service.clone();
         let first = self.session.translate_without_images()?;
         if let Some(mount) = first
@@ -75,7 +75,7 @@ impl OneService {
         mut self,
         connect: &Connect<'_>,
         dry_run: bool,
-    ) -> Result<(Value, Translation), Failure> {
+    ) -> Result<(Spec, Translation), Failure> {
         let name = format!("{}_{}", self.session.project.name, self.service);
         let mut first = self.session.translate_without_images()?;
         first.stack.services.retain(|other, _| *other == name);

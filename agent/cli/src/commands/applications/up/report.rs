@@ -125,13 +125,16 @@ impl Report<'_> {
 #[cfg(test)]
 mod tests {
     use serde_json::json;
+    use swarmer_plan::spec::Spec;
     use swarmer_plan::stacks::stack_changes::service_changes;
 
     use super::*;
 
     #[test]
     fn each_service_has_one_line_and_a_lasting_warning_is_shown_once() {
-        let spec = |env: &[&str]| json!({ "TaskTemplate": { "ContainerSpec": { "Image": "app", "Env": env } } });
+        let spec = |env: &[&str]| {
+            Spec(json!({ "TaskTemplate": { "ContainerSpec": { "Image": "app", "Env": env } } }))
+        };
         let old = spec(&[]);
         let new = spec(&["A=1", "B=1", "C=1", "D=1", "E=1"]);
         let plan = StackPlan {

@@ -6,8 +6,9 @@ use std::collections::BTreeSet;
 use serde_json::{Value, json};
 use swarmer_compose::{SourceData, SourceMount, Translation};
 use swarmer_plan::risks;
+use swarmer_plan::spec::Task;
 use swarmer_plan::spec::json::{items, string};
-use swarmer_plan::spec::task::{TaskState, TaskView};
+use swarmer_plan::spec::task::TaskState;
 use swarmer_plan::spec::views::MountView;
 use swarmer_plan::stacks::stack_changes::{
     Act, ServiceChanges, StackPlan, StackProblem, name_in_file,
@@ -64,9 +65,10 @@ async fn add_written(
     for mount in mounts {
         let filters = json!({ "service": [format!("{stack}_{}", mount.service)] });
         let path = format!("/tasks?filters={}", escape(&filters.to_string()));
-        let tasks = engines.manager(Request::get(&path)).await?;
-        let mut tasks = items(&tasks).map(TaskView::of);
-        let Some(task) = tasks.find(|task| task.is_wanted() && task.state() == TaskState::Running)
+        let tasks: Vec<Task> = engines.list(&path).await?;
+        let Some(task) = tasks
+            .iter()
+            .find(|task| task.is_wanted() && task.state() == TaskState::Running)
         else {
             continue;
         };

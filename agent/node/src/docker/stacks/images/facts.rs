@@ -2,12 +2,12 @@
 
 use std::collections::BTreeMap;
 
-use serde_json::{Value, json};
+use serde_json::Value;
 use swarmer_core::config::Secret;
 use swarmer_plan::deploys::project::ImageAnswer;
+use swarmer_plan::spec::Spec;
 use swarmer_plan::spec::choices::{HealthTiming, ImageFacts, is_shell_command};
 use swarmer_plan::spec::json::{items, string};
-use swarmer_plan::spec::views::SpecView;
 use swarmer_plan::volumes::declared_volumes;
 use swarmer_runtime::http_client::escape_path;
 
@@ -80,11 +80,11 @@ impl LocalEngine {
         image: &str,
         login: Option<&str>,
     ) -> Result<ImageFacts, String> {
-        let mut spec = json!({ "TaskTemplate": { "ContainerSpec": { "Image": image } } });
+        let mut spec = Spec::with_image(image);
         if let Some(error) = self.pin_image(&mut spec, login).await {
             return Err(error.reason());
         }
-        let image = SpecView(&spec).image();
+        let image = spec.image();
         self.pull_missing(image, login).await
     }
 
@@ -110,6 +110,8 @@ impl LocalEngine {
 
 #[cfg(test)]
 mod tests {
+    use serde_json::json;
+
     use super::*;
 
     #[test]

@@ -5,18 +5,16 @@
 
 use std::collections::BTreeSet;
 
-use serde_json::Value;
-use swarmer_plan::spec::node::NodeView;
 use swarmer_plan::spec::stack::Stack;
-use swarmer_plan::spec::views::SpecView;
+use swarmer_plan::spec::{Node, Spec};
 use swarmer_plan::stacks::agent_ports::{allowed_nodes, node_list};
 use swarmer_plan::stacks::stack_changes::{StackPlan, StackProblem};
 
 use crate::docker::specs::registry_of;
 
 /// The beginning of the warning about a service's missing image.
-pub(super) fn headline(spec: &Value) -> String {
-    let image = SpecView(spec).image();
+pub(super) fn headline(spec: &Spec) -> String {
+    let image = spec.image();
     let name = image.split_once('@').map_or(image, |(name, _)| name);
     format!(
         "image {name} does not exist in registry {}",
@@ -25,7 +23,7 @@ pub(super) fn headline(spec: &Value) -> String {
 }
 
 /// The specification of the service whose image this problem reports as missing, if it does.
-fn spec_with_missing_image<'s>(problem: &StackProblem, stack: &'s Stack) -> Option<&'s Value> {
+fn spec_with_missing_image<'s>(problem: &StackProblem, stack: &'s Stack) -> Option<&'s Spec> {
     let spec = stack.services.get(problem.service.as_ref()?)?;
     (problem.code == StackProblem::IMAGE_MISSING).then_some(spec)
 }
@@ -36,7 +34,7 @@ pub fn images(plan: &StackPlan, stack: &Stack) -> Vec<String> {
         .problems
         .iter()
         .filter_map(|problem| spec_with_missing_image(problem, stack));
-    let images: BTreeSet<&str> = specs.map(|spec| SpecView(spec).image()).collect();
+    let images: BTreeSet<&str> = specs.map(|spec| spec.image()).collect();
     images.into_iter().map(str::to_owned).collect()
 }
 
@@ -45,7 +43,7 @@ pub fn images(plan: &StackPlan, stack: &Stack) -> Vec<String> {
 pub fn refuse_unavailable(
     plan: &mut StackPlan,
     stack: &Stack,
-    nodes: &Value,
+    nodes: &[Node],
     has_image: impl Fn(&str, &str) -> Option<bool>,
 ) {
     for problem in &mut plan.problems {
@@ -53,18 +51,18 @@ pub fn refuse_unavailable(
             continue;
         };
         let service = problem.service.as_deref().unwrap_or_default();
-        let image = SpecView(spec).image();
+        let image = spec.image();
         let eligible = eligible_nodes(spec, nodes);
         let [having, lacking, unknown] = [Some(true), Some(false), None].map(|answer| {
             let nodes = eligible
                 .iter()
-                .filter(|node| has_image(NodeView(node).id(), image) == answer);
-            let names = nodes.map(|node| NodeView(node).hostname());
+                .filter(|node| has_image(node.id(), image) == answer);
+            let names = nodes.map(|node| node.hostname());
             node_list(&names.collect())
         });
         let mut planned = plan.services.iter();
         let starts_tasks = planned.any(|planned| planned.name == service && planned.is_written())
-            && SpecView(spec).replicas() != Some(0);
+            && spec.replicas() != Some(0);
         let consequence = if !having.is_empty() && !lacking.is_empty() {
             format!(
                 "service {service} can start on {having} from a local copy, but not on {lacking}"
@@ -86,9 +84,9 @@ pub fn refuse_unavailable(
 }
 
 /// The nodes that would get the service's tasks now. If none is available, those that would get them later.
-fn eligible_nodes<'n>(spec: &Value, nodes: &'n Value) -> Vec<&'n Value> {
+fn eligible_nodes<'n>(spec: &Spec, nodes: &'n [Node]) -> Vec<&'n Node> {
     let mut allowed = allowed_nodes(spec, nodes);
-    let is_available = |node: &&Value| NodeView(node).is_schedulable();
+    let is_available = |node: &&Node| node.is_schedulable();
     if allowed.iter().any(is_available) {
         allowed.retain(is_available);
     }
@@ -104,13 +102,13 @@ mod tests {
 
     /// Node `has` has the image and `lacks` does not. Nodes `old` and `down` do not answer.
     fn decide(constraints: &[&str], replicas: u64, is_unchanged: bool) -> StackProblem {
-        let spec = json!({
+        let spec = Spec(json!({
             "TaskTemplate": {
                 "ContainerSpec": { "Image": "shop:99" },
                 "Placement": { "Constraints": constraints },
             },
             "Mode": { "Replicated": { "Replicas": replicas } },
-        });
+        }));
         let mut plan = StackPlan {
             services: vec![service_changes("web", is_unchanged.then_some(&spec), &spec)],
             problems: vec![StackProblem {
@@ -125,14 +123,14 @@ mod tests {
         };
         assert_eq!(images(&plan, &stack), ["shop:99"]);
         let nodes = ["has", "lacks", "old", "down"].map(|name| {
-            json!({
+            Node(json!({
                 "ID": name,
                 "Description": { "Hostname": name },
                 "Spec": { "Availability": "active" },
                 "Status": { "State": if name == "down" { "down" } else { "ready" } },
-            })
+            }))
         });
-        refuse_unavailable(&mut plan, &stack, &json!(nodes), |node, _| match node {
+        refuse_unavailable(&mut plan, &stack, &nodes, |node, _| match node {
             "has" => Some(true),
             "lacks" => Some(false),
             _ => None,

@@ -86,14 +86,18 @@ async fn a_deleted_tag_is_not_missing_while_the_registry_has_the_running_digest(
         }
     });
     let engine = LocalEngine::new(&socket);
-    let spec = |image: &str| json!({ "Labels": { IMAGE_LABEL: "shop:1" }, "TaskTemplate": { "ContainerSpec": { "Image": image } } });
+    let spec = |image: &str| {
+        Spec(
+            json!({ "Labels": { IMAGE_LABEL: "shop:1" }, "TaskTemplate": { "ContainerSpec": { "Image": image } } }),
+        )
+    };
     for (running, is_missing) in [("shop:1@sha256:kept", false), ("shop:1@sha256:gone", true)] {
         let mut wanted = spec("shop:1");
         let present = spec(running);
         let failure = engine.resolve(&mut wanted, Some(&present), None).await;
         let failure = failure.unwrap();
         assert_eq!(failure.is_missing, is_missing, "{running}");
-        assert_eq!(SpecView(&wanted).image(), running);
+        assert_eq!(wanted.image(), running);
         // The executor plans again without asking the nodes, so the planner itself must not refuse.
         assert!(
             !failure

@@ -21,7 +21,6 @@ use swarmer_plan::spec::environment::TemplateAuthor;
 use swarmer_plan::spec::labels::IMAGE_LABEL;
 use swarmer_plan::spec::pins::{ServiceVolumes, is_name};
 use swarmer_plan::spec::stack::Stack;
-use swarmer_plan::spec::views::SpecView;
 use swarmer_plan::stacks::rollback::volumes;
 use swarmer_plan::volumes::{ImportPosition, VOLUMES};
 use swarmer_runtime::task::{Chain, clock};
@@ -61,7 +60,7 @@ pub(crate) async fn show(api: Api, request: Request) -> Outcome {
     }
     let unedited = record.unedited(present.services.values());
     let services = present.services.into_iter();
-    let images = services.map(|(name, spec)| (name, SpecView(&spec).label(IMAGE_LABEL).to_owned()));
+    let images = services.map(|(name, spec)| (name, spec.label(IMAGE_LABEL).to_owned()));
     let proxy = proxy::setting(&state)?;
     let answer = ProjectState {
         settings: record.settings,

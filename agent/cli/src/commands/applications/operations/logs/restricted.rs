@@ -5,15 +5,15 @@ use std::collections::BTreeMap;
 use std::io;
 use std::time::Duration;
 
-use serde_json::{Value, json};
+use serde_json::json;
 use swarmer_api::swarm::{LogLine, MAX_LOG_LINES, ServiceLog, ServiceOverview};
 use swarmer_plan::operations::logs::{Line, keep_tails, parse_time};
 use swarmer_plan::operations::selection::{self, display_name, name};
 use swarmer_plan::operations::stream::Channel;
 use swarmer_plan::operations::task::Task;
-use swarmer_plan::spec::job_labels::{CRON_LABEL, is_template};
+use swarmer_plan::spec::Service;
+use swarmer_plan::spec::job_labels::CRON_LABEL;
 use swarmer_plan::spec::labels::STACK_LABEL;
-use swarmer_plan::spec::views::spec_of;
 use swarmer_runtime::http_client::{AgentClient, escape_path};
 
 use super::printer::{Printer, Source};
@@ -76,7 +76,7 @@ pub(super) async fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<
 
 impl Reader<'_> {
     /// The services that this command may select, in the form in which Docker lists them.
-    async fn services(&self) -> Result<Vec<Value>, Failure> {
+    async fn services(&self) -> Result<Vec<Service>, Failure> {
         let mut all: Vec<ServiceOverview> =
             connect::read(&self.client, "/v1/swarmer/swarm/services/").await?;
         all.retain(|service| {
@@ -84,7 +84,7 @@ impl Reader<'_> {
         });
         let listed = all.into_iter().map(|service| {
             let labels = json!({ STACK_LABEL: service.stack, CRON_LABEL: service.schedule });
-            json!({ "Spec": { "Name": service.status.name, "Labels": labels } })
+            Service(json!({ "Spec": { "Name": service.status.name, "Labels": labels } }))
         });
         Ok(listed.collect())
     }
@@ -95,7 +95,7 @@ impl Reader<'_> {
         let arguments = self.arguments;
         let mut lines = Vec::new();
         for service in selection::several(&all, self.project.as_deref(), &arguments.services)? {
-            if is_template(spec_of(service)) {
+            if service.spec().is_job_template() {
                 printer.scheduled_job(name(service))
             } else {
                 lines.extend(self.read(service, printer).await?)
@@ -117,7 +117,7 @@ impl Reader<'_> {
 
     async fn read(
         &self,
-        service: &Value,
+        service: &Service,
         printer: &mut Printer,
     ) -> Result<Vec<(Source, Line)>, Failure> {
         let name = name(service);

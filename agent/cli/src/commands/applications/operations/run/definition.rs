@@ -9,8 +9,9 @@ use serde_json::{Value, json};
 use swarmer_compose::LoadedProject;
 use swarmer_plan::operations::run::request::Deployed;
 use swarmer_plan::operations::selection::{display_name, name, stack};
+use swarmer_plan::spec::Service;
 use swarmer_plan::spec::stack::Stack;
-use swarmer_plan::spec::views::{FileView, NetworkView, network_names, spec_of};
+use swarmer_plan::spec::views::{FileView, NetworkView, network_names};
 
 use super::super::services::Services;
 use crate::client::connect::Connect;
@@ -25,7 +26,7 @@ const COMPARISON_TIMEOUT: Duration = Duration::from_secs(20);
 
 pub(super) struct Definition {
     /// As Docker lists a service.
-    pub(super) service: Value,
+    pub(super) service: Service,
     /// For the project's version: its configs and secrets, and the networks that do not exist yet.
     pub(super) project: Option<Stack>,
 }
@@ -88,19 +89,19 @@ impl Sources<'_> {
             ));
         }
         let (spec, mut stack) = one.prepare(self.connect).await?;
-        for network in self.services.list("/networks").await? {
+        for network in self.services.engines.list("/networks").await? {
             if NetworkView(&network).scope() == "swarm" {
                 stack.networks.remove(NetworkView(&network).name());
             }
         }
         Ok(Definition {
-            service: json!({ "Spec": spec }),
+            service: Service(json!({ "Spec": spec })),
             project: Some(stack),
         })
     }
 
     /// A project that cannot be compared never prevents the run.
-    async fn warn_of_differences(&self, service: &Value) {
+    async fn warn_of_differences(&self, service: &Service) {
         let name = name(service);
         let compared = tokio::time::timeout(COMPARISON_TIMEOUT, self.differences(service)).await;
         let why = match compared {
@@ -120,7 +121,7 @@ impl Sources<'_> {
         ));
     }
 
-    async fn differences(&self, service: &Value) -> Result<BTreeSet<String>, Failure> {
+    async fn differences(&self, service: &Service) -> Result<BTreeSet<String>, Failure> {
         let short = display_name(service, self.services.project());
         let Some(project) = self
             .options
@@ -138,8 +139,8 @@ impl Sources<'_> {
         }
         let (preview, networks, configs) = tokio::join!(
             one.preview(self.connect),
-            self.services.list("/networks"),
-            self.services.list("/configs"),
+            self.services.engines.list::<Value>("/networks"),
+            self.services.engines.list::<Value>("/configs"),
         );
         let (wanted, stack) = match preview {
             Err(_) if is_stack_file => return Ok(BTreeSet::new()),
@@ -151,7 +152,7 @@ impl Sources<'_> {
             Some((config.id().to_owned(), content))
         });
         let deployed = Deployed {
-            spec: spec_of(service),
+            spec: service.spec(),
             networks: &network_names(&networks?),
             configs: &configs.collect(),
         };

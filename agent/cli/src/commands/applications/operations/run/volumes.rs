@@ -11,8 +11,8 @@ use swarmer_compose::{directory_volume, mount_key};
 use swarmer_plan::operations::run::Overrides;
 use swarmer_plan::operations::run::mounts::Mount;
 use swarmer_plan::operations::selection::stack;
+use swarmer_plan::spec::Service;
 use swarmer_plan::spec::pins::{ServiceVolumes, is_name};
-use swarmer_plan::spec::views::{ServiceView, spec_of};
 use swarmer_runtime::http_client::Request;
 
 use super::super::archive::{Source, Stamps};
@@ -24,7 +24,7 @@ use crate::terminal::output;
 
 pub(super) struct Volumes<'a> {
     pub(super) services: &'a Services,
-    pub(super) service: &'a Value,
+    pub(super) service: &'a Service,
     pub(super) placement: &'a Placement,
     /// The project's directory.
     pub(super) directory: Option<String>,
@@ -103,9 +103,9 @@ impl Volumes<'_> {
     /// The options with which a service mounts this volume, if it is a cache or has a driver, such as NFS.
     fn options_for_any_node(&self, volume: &str) -> Option<&Value> {
         self.services.all.iter().find_map(|service| {
-            let mut mounts = ServiceView(service).spec().mounts();
+            let mut mounts = service.spec().mounts();
             let mount = mounts.find(|mount| mount.is_volume() && mount.source() == volume)?;
-            let local = ServiceVolumes::of("", spec_of(service));
+            let local = ServiceVolumes::of("", service.spec());
             (!local.mounts.contains(volume) || local.caches.contains(volume))
                 .then(|| mount.volume_options())
         })
@@ -182,7 +182,7 @@ impl Volumes<'_> {
             overrides.mounts.push(
                 json!({ "Type": "volume", "Target": mount.target, "VolumeOptions": options }),
             );
-        } else if is_mounted(spec_of(self.service), &mount.target) {
+        } else if is_mounted(self.service.spec(), &mount.target) {
             return Err(Failure::new(
                 format!(
                     "cannot mount the file {source} at {}, because its copy would stay in the service's volume",
