@@ -153,7 +153,7 @@ pub async fn require_finished(
     version: &Version,
 ) -> Result<(), UpgradeError> {
     store.linearize().await?;
-    let (readers, _) = READERS.read_or_default(&store.state())?;
+    let readers = store.state().get(READERS)?;
     if !readers.are_all(version) && readers.would_prevent_rollback(version) {
         return Err(UpgradeError::Unfinished(version.clone()));
     }
@@ -193,7 +193,7 @@ pub async fn save_rolling_upgrade(
 /// Returns which fields each service had before the last upgrade, without their values.
 pub async fn settings(store: &Store) -> Result<Option<Settings>, UpgradeError> {
     store.linearize().await?;
-    Ok(SETTINGS.read(&store.state())?.0)
+    Ok(store.state().find(SETTINGS)?)
 }
 
 /// Replaces the record of the services' fields. Only the command that starts an upgrade calls this.
@@ -209,8 +209,7 @@ pub async fn keep_settings(
 
 /// Refuses an outdated node, and one that could not read the formats that the other nodes write.
 pub fn admit(state: &State, member: &Member) -> Result<(), String> {
-    let read = READERS.read_or_default(state);
-    let (readers, _) = read.map_err(|error| error.to_string())?;
+    let readers = state.get(READERS).map_err(|error| error.to_string())?;
     readers.admit(member)
 }
 

@@ -34,8 +34,8 @@ pub(crate) async fn list(store: &Store, images: Option<&Images>) -> Result<Losse
     Ok(losses(LossesInput {
         members: &state.members().map(|member| member.id).collect(),
         progress: AfterRecovery::of(&state).as_ref(),
-        volumes: &VOLUMES.read_or_default(&state)?.0,
-        backups: &BACKUP_STATES.read_or_default(&state)?.0,
+        volumes: &state.get(VOLUMES)?,
+        backups: &state.get(BACKUP_STATES)?,
         histories: &histories(&state).collect(),
         images,
     }))

@@ -59,8 +59,8 @@ impl Purge<'_> {
     /// Returns sentences about what was deleted and what is kept.
     pub(crate) async fn run(&self, stack: &str) -> Result<Vec<String>, PurgeError> {
         let state = self.store.state();
-        let (owners, _) = OWNERS.read_or_default(&state)?;
-        let (project, _) = PROJECTS.named(stack).read_or_default(&state)?;
+        let owners = state.get(OWNERS)?;
+        let project = state.get(PROJECTS.named(stack))?;
         let created = owners.created_by_deployers(stack, Kind::Volume);
         let services = self.engine.services_with_volumes(|_| false).await?;
         let mut report = Vec::new();

@@ -177,7 +177,7 @@ impl Round for Prober<'_> {
         } = self.server;
         let begun = clock::now();
         let state = store.state();
-        let Ok((zone, _)) = ZONE.read(&state) else {
+        let Ok(zone) = state.find(ZONE) else {
             return Ok(Next::OnTick);
         };
         self.has_served |= zone.is_some();

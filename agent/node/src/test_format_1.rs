@@ -222,7 +222,7 @@ fn its_state_s_internal_entries_keep_all_that_they_say() {
     let offer = records.offer(NodeId::default(), |_| None).unwrap();
     assert_eq!((offer.cluster.as_str(), offer.generation), ("swarm1", 2));
     assert!(records.stopping.is_some() && records.intent.is_some());
-    assert_eq!(swarm::COPY.read(&state).unwrap().0.unwrap().size, 1234);
+    assert_eq!(state.find(swarm::COPY).unwrap().unwrap().size, 1234);
 
     let images = state.internal_under("images/").map(|(key, text, _)| {
         let recorded: Value = serde_json::from_slice(text).unwrap();

@@ -15,7 +15,7 @@ pub(super) async fn remove(context: &LeaderContext, overdue: &[NodeId]) -> Resul
         .filter_map(|node| state.member(*node))
         .collect();
     removed.retain(|member| {
-        let upgrade = || IN_PLACE.read(&state).ok().and_then(|(upgrade, _)| upgrade);
+        let upgrade = || state.find(IN_PLACE).ok().flatten();
         !is_awaited(&state, member, &voters)
             && upgrade().is_none_or(|upgrade| !upgrade.rebooting().contains(&member.id))
     });

@@ -152,11 +152,7 @@ pub(super) async fn answer(store: &Store, node: NodeId, epoch: Epoch) -> Option<
     }
     store.linearize().await.ok()?;
     let state = store.state();
-    let answer = ABSENT
-        .read_or_default(&state)
-        .ok()?
-        .0
-        .readmission(&state, node);
+    let answer = state.get(ABSENT).ok()?.readmission(&state, node);
     if answer == Readmission::Granted {
         keep_node_settings(store, node).await?;
     }

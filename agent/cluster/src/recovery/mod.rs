@@ -130,7 +130,7 @@ impl Recoveries {
     /// one that joined with an older version, has no other record of the recovery.
     fn follow_own_state(&self) -> Epoch {
         let store = &self.parts.store;
-        let Ok((Some(recovery), _)) = RECOVERY.read(&store.state()) else {
+        let Ok(Some(recovery)) = store.state().find(RECOVERY) else {
             return Epoch::default();
         };
         let epoch = recovery.epoch;

@@ -32,7 +32,7 @@ impl Recoveries {
             .matched
             .into_iter()
             .map(|(node, index)| (node, index.min(applied)));
-        let (recorded, _) = SERVER_LOGS.read_or_default(&state).unwrap_or_default();
+        let recorded = state.get(SERVER_LOGS).unwrap_or_default();
         for (node, index) in matched.chain(recorded.acknowledged) {
             rollbacks.acknowledge(node, index);
         }

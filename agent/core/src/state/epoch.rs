@@ -40,7 +40,7 @@ pub fn first_index(index: u64) -> u64 {
 
 /// The epoch of the history that a server's state belongs to.
 pub fn epoch_of(state: &State) -> Epoch {
-    let recovery = RECOVERY.read(state).ok().and_then(|(found, _)| found);
+    let recovery = state.find(RECOVERY).ok().flatten();
     recovery.map(|recovery| recovery.epoch).unwrap_or_default()
 }
 
@@ -100,7 +100,7 @@ impl Recovery {
         kept: BTreeMap<NodeId, SocketAddr>,
         (time, id): (u64, u64),
     ) -> Self {
-        let earlier = RECOVERY.read(state).ok().and_then(|(found, _)| found);
+        let earlier = state.find(RECOVERY).ok().flatten();
         let (mut former, isolated_from) = earlier
             .map(|recovery| (recovery.former, recovery.isolated_from))
             .unwrap_or_default();

@@ -99,7 +99,7 @@ impl<T: DeserializeOwned> Record<T> {
         decode_as(VERSION, self.prefix, bytes)
     }
 
-    /// Returns the value and its index, which is 0 if the record is absent.
+    /// Returns the value and its index for a compare-and-set. The index is 0 if the record is absent.
     pub fn read(&self, state: &State) -> Result<(Option<T>, u64), RecordError> {
         match state.internal(&self.key()) {
             Some((bytes, index)) => Ok((Some(self.decode(bytes)?), index)),
@@ -120,6 +120,18 @@ impl<T: DeserializeOwned> Record<T> {
         let entries = state.internal_under(self.prefix);
         let skip = self.prefix.len();
         entries.map(move |(key, bytes, index)| (&key[skip..], bytes, index))
+    }
+}
+
+impl State {
+    /// Reads a record. An absent record reads as its default.
+    pub fn get<T: DeserializeOwned + Default>(&self, record: Record<T>) -> Result<T, RecordError> {
+        self.find(record).map(Option::unwrap_or_default)
+    }
+
+    /// Reads a record that may be absent.
+    pub fn find<T: DeserializeOwned>(&self, record: Record<T>) -> Result<Option<T>, RecordError> {
+        Ok(record.read(self)?.0)
     }
 }
 

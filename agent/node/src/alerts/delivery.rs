@@ -142,7 +142,7 @@ impl Round for Delivery {
             self.call_monitor().await?;
             return Ok(Next::After(Duration::ZERO));
         }
-        let (alerts, _) = ALERTS.read_or_default(&self.context.store.state())?;
+        let alerts = self.context.store.state().get(ALERTS)?;
         let outbox = &alerts.outbox;
         let name = self.name.as_str();
         self.refused

@@ -86,7 +86,7 @@ impl Round for Monitor {
         }
         let targets = self.context.targets()?;
         self.start_deliveries(&targets);
-        let (alerts, _) = ALERTS.read_or_default(&self.context.store.state())?;
+        let alerts = self.context.store.state().get(ALERTS)?;
         let findings = alerts.findings(clock::unix_millis());
         let fact = (!findings.is_empty()).then_some(findings);
         self.report.set(facts::ALERT_FINDINGS, fact);

@@ -69,7 +69,7 @@ impl QuorumWatch {
                 return Ok(());
             }
             let state = self.context.store.state();
-            let (alerts, _) = ALERTS.read_or_default(&state)?;
+            let alerts = state.get(ALERTS)?;
             self.loss = Some(QuorumLoss::new(&state, &alerts, &status, lasted));
             self.save();
         }

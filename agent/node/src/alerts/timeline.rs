@@ -96,7 +96,7 @@ impl Recorder {
         let state = store.state();
         let events = state.events().iter().map(Arc::as_ref);
         if !time.was_cut_off(&state.name_of(self.context.node), events) {
-            let (timeline, _) = TIMELINE.read_or_default(&state)?;
+            let timeline = state.get(TIMELINE)?;
             if timeline.postpones(&time, clock::unix_millis()) {
                 return Ok(());
             }

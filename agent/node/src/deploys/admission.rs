@@ -191,7 +191,7 @@ impl Server<'_> {
             let orphans = project.map(|project| &project.orphans);
             let orphans = orphan_problems(stack, orphans, &present.services, plan);
             plan.problems.extend(orphans);
-            let (volumes, _) = VOLUMES.read_or_default(&self.deploys.store.state())?;
+            let volumes = self.deploys.store.state().get(VOLUMES)?;
             // `swarmer up` compares the named volumes itself, and a pinned volume has data of its own.
             let replaced = replaced_data(stack, &present.services, plan, |old, new| {
                 project.is_some() && old.is_volume() && new.is_volume()
@@ -221,9 +221,7 @@ impl Server<'_> {
         plan: &mut StackPlan,
     ) -> Result<(), DeployError> {
         let name = &request.content.stack.name;
-        let (record, _) = PROJECTS
-            .named(name)
-            .read_or_default(&self.deploys.store.state())?;
+        let record = self.deploys.store.state().get(PROJECTS.named(name))?;
         let (history, _) = self.deploys.history(name)?;
         let is_release = matches!(request.source, Source::File | Source::Project(_));
         plan.mark_risks(is_release, &record.accepted_risks);
@@ -259,9 +257,7 @@ impl Server<'_> {
         let content = &request.content;
         let project = request.source.project();
         let store = &self.deploys.store;
-        let (record, _) = PROJECTS
-            .named(&content.stack.name)
-            .read_or_default(&store.state())?;
+        let record = store.state().get(PROJECTS.named(&content.stack.name))?;
         let stored = record.settings.choices;
         let wanted = content
             .options

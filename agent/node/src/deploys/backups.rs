@@ -21,7 +21,7 @@ impl Deploys {
         history: &History,
     ) -> Result<Verdict, DeployError> {
         let state = self.store.state();
-        let (volumes, _) = VOLUMES.read_or_default(&state)?;
+        let volumes = state.get(VOLUMES)?;
         let deploy = NewDeploy {
             stack: &content.stack,
             plan,

@@ -74,7 +74,7 @@ impl Deploys {
 
     /// The last log lines of a command that has failed.
     pub(super) fn command_log(&self, service: &str) -> Option<Vec<String>> {
-        let (crashes, _) = CRASHES.named(service).read(&self.store.state()).ok()?;
+        let crashes = self.store.state().find(CRASHES.named(service)).ok()?;
         self.open_value(&crashes?.series.last()?.sealed_log)
     }
 }

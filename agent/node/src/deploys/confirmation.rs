@@ -20,7 +20,7 @@ impl Deploys {
     ) -> Result<RolloutStep, DeployError> {
         let containers = Container::all(observation, |name| content.has_service(name));
         let state = self.store.state();
-        let nodes = NODES.read(&state)?.0.into_iter().flat_map(|all| all.nodes);
+        let nodes = state.find(NODES)?.into_iter().flat_map(|all| all.nodes);
         let requests = nodes.filter_map(|(id, entry)| {
             let member = state.member(id)?;
             let there = containers

@@ -76,7 +76,7 @@ impl Server<'_> {
         plan: &StackPlan,
         status: &ClusterStatus,
     ) -> Result<Vec<StackProblem>, DeployError> {
-        let (recorded, _) = NODES.read_or_default(&self.deploys.store.state())?;
+        let recorded = self.deploys.store.state().get(NODES)?;
         let unguarded = unguarded_nodes(status, &recorded);
         if unguarded.is_empty() {
             return Ok(Vec::new());

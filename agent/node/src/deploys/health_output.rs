@@ -31,7 +31,7 @@ impl Deploys {
             return None;
         }
         let state = self.store.state();
-        let mut nodes = NODES.read(&state).ok()?.0?.nodes.into_iter();
+        let mut nodes = state.find(NODES).ok()??.nodes.into_iter();
         let (id, _) = nodes.find(|(_, entry)| entry.swarm == task.node_id())?;
         let member = state
             .member(id)

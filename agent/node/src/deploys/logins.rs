@@ -35,7 +35,7 @@ impl Deploys {
 
     /// The stack's logins, and the digest of the newest deploy that they include.
     pub(super) async fn logins(&self, stack: &str) -> Result<(Logins, String), DeployError> {
-        let (record, _) = LOGINS.named(stack).read_or_default(&self.store.state())?;
+        let record = self.store.state().get(LOGINS.named(stack))?;
         let stored = self.open_value::<Logins>(&record.encrypted);
         let (history, _) = self.history(stack)?;
         let is_newer = |deploy: &&Deploy| stored.is_none() || deploy.content != record.after;

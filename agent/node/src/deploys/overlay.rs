@@ -14,7 +14,7 @@ pub(super) async fn defaults(store: &Store, node: NodeId) -> Result<OverlayDefau
     let state = store.state();
     let own = state.member(node).and_then(|member| mtu_at(member.address));
     Ok(OverlayDefaults {
-        encrypted: ENCRYPTION.read_or_default(&state)?.0.enabled,
+        encrypted: state.get(ENCRYPTION)?.enabled,
         host_mtu: own.into_iter().chain(reported).min(),
     })
 }

@@ -40,8 +40,8 @@ impl Deploys {
         let observation = self.observe(&stack.name).await?;
         let access_problems = self.add_access(stack, options, &observation);
         let now = clock::unix_millis();
-        let (volumes, _) = VOLUMES.read_or_default(&self.store.state())?;
-        let (pins, _) = PINS.read_or_default(&self.store.state())?;
+        let volumes = self.store.state().get(VOLUMES)?;
+        let pins = self.store.state().get(PINS)?;
         let pins = StackPins {
             volumes: &volumes,
             pins: &pins,
@@ -50,7 +50,7 @@ impl Deploys {
         let new_pins = self.pin_by_default(&pins, stack, options).await;
         pins.before_plan(stack, options.context.back.is_some());
         let protected = options.context.protected.clone();
-        let (known, _) = HOST_DIRECTORIES.read_or_default(&self.store.state())?;
+        let known = self.store.state().get(HOST_DIRECTORIES)?;
         let holds = HostHolds {
             known: &known,
             present: &observation,
@@ -69,9 +69,7 @@ impl Deploys {
         finished::before_plan(stack, &options.may_finish, &observation);
         retired_jobs::before_plan(stack, &observation);
         keep_missing_data_labels(stack, &observation);
-        let (record, _) = PROJECTS
-            .named(&stack.name)
-            .read_or_default(&self.store.state())?;
+        let record = self.store.state().get(PROJECTS.named(&stack.name))?;
         let present = observation
             .services
             .iter()

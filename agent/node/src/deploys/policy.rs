@@ -32,7 +32,7 @@ impl Deploys {
         Box::pin(async move {
             if !content.options.by_deployer {
                 let (mut plan, is_settled) = self.plan(content).await?;
-                let (owners, _) = OWNERS.read_or_default(&self.store.state())?;
+                let owners = self.store.state().get(OWNERS)?;
                 plan.problems.extend(owners.conflicts(&content.stack));
                 return Ok((plan, is_settled));
             }
@@ -68,7 +68,7 @@ impl Deploys {
             if let Some(settings) = options.settings.as_mut()
                 && options.context.back.is_none()
             {
-                let (record, _) = PROJECTS.named(&name).read_or_default(&self.store.state())?;
+                let record = self.store.state().get(PROJECTS.named(&name))?;
                 let checked =
                     policy.check_choices(stack, &mut settings.choices, &record.settings.choices);
                 checked.map_err(DeployError::Refused)?;
@@ -213,7 +213,7 @@ pub(super) async fn survey_swarm(
     store.linearize().await?;
     let (services, objects, versions) = engine.swarm_objects().await?;
     let state = store.state();
-    let mut cluster = Cluster::new(services, OWNERS.read_or_default(&state)?.0);
+    let mut cluster = Cluster::new(services, state.get(OWNERS)?);
     cluster.objects = objects;
     cluster.versions = versions;
     cluster.objects.extend(recorded_objects(&state)?);
@@ -263,7 +263,7 @@ fn recorded_objects(state: &State) -> Result<Vec<Object>, RecordError> {
             add(Kind::Volume, &volume, Some(stack));
         }
     }
-    for volume in VOLUMES.read_or_default(state)?.0.volumes.keys() {
+    for volume in state.get(VOLUMES)?.volumes.keys() {
         add(Kind::Volume, volume, None);
     }
     for (name, _) in state.catalog().service_names() {

@@ -112,7 +112,7 @@ impl Deploys {
 
     /// Refuses the deploy of a command that `started` before the preview's removal.
     pub(super) fn check_not_removed(&self, stack: &str, started: u64) -> Result<(), DeployError> {
-        let (removed, _) = REMOVED_PREVIEWS.read_or_default(&self.store.state())?;
+        let removed = self.store.state().get(REMOVED_PREVIEWS)?;
         if removed.was_removed_since(stack, started, clock::unix_millis()) {
             return Err(DeployError::Invalid(format!(
                 "the preview {stack} was removed after this command began, so it is not deployed. Run this command again to deploy it, or `swarmer down --purge --name {stack}` to delete the images of this build"
@@ -145,7 +145,7 @@ impl Deploys {
         self.store
             .write(UPLOADED_BLOBS.named(stack).put(None, None)?)
             .await?;
-        let (owners, _) = OWNERS.read_or_default(&self.store.state())?;
+        let owners = self.store.state().get(OWNERS)?;
         if !has_images && owners.stacks().all(|other| other != stack) {
             self.store
                 .write(PREVIEWS.named(stack).put(None, None)?)

@@ -180,8 +180,8 @@ impl Deploys {
         present: &Observation,
     ) -> Result<BTreeMap<String, String>, DeployError> {
         let state = self.store.state();
-        let volumes = VOLUMES.read_or_default(&state)?.0;
-        let restores = RESTORES.read_or_default(&state)?.0;
+        let volumes = state.get(VOLUMES)?;
+        let restores = state.get(RESTORES)?;
         Ok(undone_jobs(stack, present, &volumes, &restores))
     }
 
@@ -190,12 +190,7 @@ impl Deploys {
         &self,
         stack: &str,
     ) -> Result<BTreeMap<String, String>, DeployError> {
-        if RESTORES
-            .read_or_default(&self.store.state())?
-            .0
-            .undo_points
-            .is_empty()
-        {
+        if self.store.state().get(RESTORES)?.undo_points.is_empty() {
             return Ok(BTreeMap::new());
         }
         // A stack whose definition was lost must still be deployable.

@@ -176,7 +176,7 @@ impl Deploys {
         );
         let verdict = running.complete(verdict, &applied, continues);
         let earlier = running.newest_options;
-        let (project, _) = PROJECTS.named(name).read_or_default(&self.store.state())?;
+        let project = self.store.state().get(PROJECTS.named(name))?;
         let options = StackOptions {
             context: DeployContext {
                 inherited_logins: earlier.logins.values().cloned().collect(),

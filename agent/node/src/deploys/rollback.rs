@@ -297,7 +297,7 @@ impl Deploys {
             _ => None,
         };
         if is_up {
-            let (project, _) = PROJECTS.named(stack).read_or_default(&self.store.state())?;
+            let project = self.store.state().get(PROJECTS.named(stack))?;
             let choices = project.settings.choices;
             swarmer_compose::withhold_declined_ports(&choices, &mut content.stack, newest.as_ref());
             let target = &mut content.stack;

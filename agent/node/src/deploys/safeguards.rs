@@ -78,7 +78,7 @@ async fn describe_replication(
     stack: &Stack,
     plan: &mut StackPlan,
 ) -> Result<(), DeployError> {
-    let (volumes, _) = VOLUMES.read_or_default(&server.deploys.store.state())?;
+    let volumes = server.deploys.store.state().get(VOLUMES)?;
     let present = if volumes.volumes.values().any(|volume| volume.replicate) {
         server
             .deploys
@@ -140,7 +140,7 @@ pub(super) async fn missing_volumes(
     present: &BTreeMap<String, Spec>,
 ) -> Result<Vec<StackProblem>, DeployError> {
     let store = &server.deploys.store;
-    let (pinned, _) = VOLUMES.read_or_default(&store.state())?;
+    let pinned = store.state().get(VOLUMES)?;
     let mut missing = new_external_volumes(stack, present);
     missing.retain(|name| !pinned.volumes.contains_key(*name));
     if !missing.is_empty() {

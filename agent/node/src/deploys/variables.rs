@@ -90,7 +90,7 @@ impl Deploys {
         self.store.linearize().await?;
         let state = self.store.state();
         let (values, index) = self.own_variables(&state, name)?;
-        let origin = match VARIABLES.named(name).read(&state)?.0 {
+        let origin = match state.find(VARIABLES.named(name))? {
             Some(record) => record.origin.unwrap_or_default(),
             None => remover.clone(),
         };

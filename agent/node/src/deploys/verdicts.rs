@@ -32,8 +32,8 @@ impl Deploys {
     pub fn summaries<'d>(&'d self, history: &'d History) -> impl Iterator<Item = DeploySummary> {
         let verdicts = Verdicts::read(&self.store.state(), history);
         let has_backups = verdicts.0.values().any(|verdict| verdict.backup.is_some());
-        let volumes = has_backups.then(|| VOLUMES.read_or_default(&self.store.state()).ok());
-        let (volumes, _) = volumes.flatten().unwrap_or_default();
+        let volumes = has_backups.then(|| self.store.state().get(VOLUMES).ok());
+        let volumes = volumes.flatten().unwrap_or_default();
         history.deploys.iter().rev().map(move |deploy| {
             let mut summary = verdicts.summary(history, deploy);
             if let Some(backup) = verdicts
@@ -89,7 +89,7 @@ impl Deploys {
             Err(failure) => self.failed(deploy, failure).await,
         };
         self.store.linearize().await?;
-        let (history, _) = DEPLOYS.named(stack).read_or_default(&self.store.state())?;
+        let history = self.store.state().get(DEPLOYS.named(stack))?;
         let verdict = verdict_of(&self.store.state(), deploy);
         if !history.is_current(deploy) || verdict.is_none_or(|verdict| verdict.outcome.is_some()) {
             return Ok(());

@@ -70,9 +70,7 @@ impl Api {
             stacks,
             &self.features().swarm_services().await.unwrap_or_default(),
         );
-        let (pinned, _) = VOLUMES
-            .read_or_default(&self.store().state())
-            .unwrap_or_default();
+        let pinned = self.store().state().get(VOLUMES).unwrap_or_default();
         own.volumes = stacks
             .iter()
             .flat_map(|stack| pinned.of_stack(stack))

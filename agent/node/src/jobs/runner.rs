@@ -36,7 +36,7 @@ impl Runner {
         let state = self.store.state();
         let mut swarm = self.engine.observe_jobs().await?;
         if !swarm.templates.is_empty() {
-            let (volumes, _) = VOLUMES.read_or_default(&self.store.state())?;
+            let volumes = self.store.state().get(VOLUMES)?;
             swarm.busy_volumes = jobs::busy_volumes(&volumes);
         }
         let templates = swarm.templates.iter();
@@ -100,8 +100,8 @@ impl Runner {
 
     async fn create(&self, template: &Spec, name: &str) -> Result<(), JobError> {
         let state = self.store.state();
-        let (volumes, _) = VOLUMES.read_or_default(&state)?;
-        let (pins, _) = PINS.read_or_default(&state)?;
+        let volumes = state.get(VOLUMES)?;
+        let pins = state.get(PINS)?;
         let mut spec = jobs::run_spec(template, name, |volume| {
             volumes.volumes.contains_key(volume) && !pins.unpinning.contains(volume)
         });
@@ -175,7 +175,7 @@ impl Runner {
         let state = self.store.state();
         for service in &swarm.runs {
             let name = jobs::job_of(service.spec()).unwrap_or_default();
-            let (job, _) = JOBS.named(name).read(&state)?;
+            let job = state.find(JOBS.named(name))?;
             if jobs::is_obsolete(service, job.as_ref()) {
                 EngineError::optional(self.engine.remove_service(service.id()).await)?;
             }

@@ -77,9 +77,9 @@ impl OverlayProbes {
 
     async fn ask_engine(&mut self) -> Result<(), EngineError> {
         let networks = self.engine.overlay_networks().await?;
-        let setting = ENCRYPTION.read_or_default(&self.store.state());
+        let setting = self.store.state().get(ENCRYPTION);
         let encrypts =
-            setting.is_ok_and(|(it, _)| it.enabled) || items(&networks).any(is_encrypted);
+            setting.is_ok_and(|setting| setting.enabled) || items(&networks).any(is_encrypted);
         self.found.networks = probes::networks_by_mtu(&networks);
         self.found.encrypting_engine = if encrypts {
             string(&self.engine.get("version", "/version").await?["Version"]).to_owned()

@@ -88,7 +88,7 @@ impl Job<'_> {
 
     /// Names what a restore of this backup would not bring back, or not with its newest data.
     async fn restore_warnings(&self, manifest: &Manifest) -> Result<Vec<String>> {
-        let (volumes, _) = VOLUMES.read_or_default(&self.context.store.state())?;
+        let volumes = self.context.store.state().get(VOLUMES)?;
         let mut lines = unscheduled(&volumes, &manifest.volumes, manifest.time);
         if manifest.swarm.is_some() {
             let included = manifest.volumes.keys().cloned().collect();
@@ -113,8 +113,8 @@ impl Job<'_> {
         let changed = copies::last_change(&root)?;
         loop {
             let state = context.store.state();
-            CLUSTER.read(&state).ok()?.0?;
-            let is_current = COPY.read(&state).ok()?.0.is_some_and(|snapshot| {
+            state.find(CLUSTER).ok()??;
+            let is_current = state.find(COPY).ok()?.is_some_and(|snapshot| {
                 UNIX_EPOCH + Duration::from_millis(snapshot.time) >= changed
                     && context.swarm_snapshots.has(&snapshot.digest)
             });
@@ -206,13 +206,13 @@ impl Job<'_> {
             draft.manifest.omitted.push(why.to_owned());
             return Ok(());
         }
-        let digest = COPY.read(state)?.0.map(|snapshot| snapshot.digest);
+        let digest = state.find(COPY)?.map(|snapshot| snapshot.digest);
         let stored = &self.context.swarm_snapshots;
         let sealed = stored.get(digest.as_deref().unwrap_or_default())?;
         if let Some((digest, sealed)) = digest.zip(sealed) {
             files.add_swarm(&self.context.key, &digest, sealed)?;
             draft.manifest.swarm = Some(digest);
-        } else if CLUSTER.read(state)?.0.is_some() {
+        } else if state.find(CLUSTER)?.is_some() {
             // A backup without the Swarm must not become the newest one, nor let a complete one expire.
             return Err(refused(
                 "the leader does not have the newest snapshot of the Swarm: check the Swarm with `swarmer status`",

@@ -59,7 +59,7 @@ impl Context {
 
     async fn record(&self) -> Result<Offsite> {
         self.store.linearize().await?;
-        Ok(OFFSITE.read_or_default(&self.store.state())?.0)
+        Ok(self.store.state().get(OFFSITE)?)
     }
 
     async fn change(&self, mut edit: impl FnMut(&mut Offsite)) -> Result {
@@ -132,7 +132,7 @@ pub(super) async fn run(context: Arc<Context>, request: Option<Request>) {
 
 /// Opens the off-site repository, if there is one, and writes nothing to it. Any server may call this.
 pub(crate) async fn check_access(state: &State, key: &DataKey, data_dir: &Path) -> Result {
-    let (offsite, _) = OFFSITE.read_or_default(state)?;
+    let offsite = state.get(OFFSITE)?;
     let Some(setting) = &offsite.setting else {
         return Ok(());
     };
@@ -172,10 +172,7 @@ async fn execute(context: &Context, task: &Task, requested: bool) -> Result<Vec<
 
 impl Job<'_> {
     pub(super) fn progress(&self) -> Result<Progress> {
-        Ok(OFFSITE
-            .read_or_default(&self.context.store.state())?
-            .0
-            .progress)
+        Ok(self.context.store.state().get(OFFSITE)?.progress)
     }
 
     /// Changes nothing if the cluster no longer uses this job's repository.

@@ -34,9 +34,11 @@ impl Job<'_> {
     async fn delete_expired(&self, snapshots: &[Snapshot], short: bool) -> Result {
         let restic = &self.repository.restic;
         let progress = self.progress()?;
-        let retention = RETENTION
-            .read_or_default(&self.context.store.state())?
-            .0
+        let retention = self
+            .context
+            .store
+            .state()
+            .get(RETENTION)?
             .offsite
             .unwrap_or_default();
         let expired = expired(snapshots, retention, short);
@@ -129,8 +131,8 @@ impl Job<'_> {
     pub(super) async fn forget_incomplete(&self) -> Result {
         let restic = &self.repository.restic;
         let state = self.context.store.state();
-        let all = VOLUMES.read_or_default(&state)?.0;
-        let pins = PINS.read_or_default(&state)?.0;
+        let all = state.get(VOLUMES)?;
+        let pins = state.get(PINS)?;
         let mut incomplete = Vec::new();
         for snapshot in restic.snapshots().await? {
             if repair_may_forget(&snapshot, &all, &pins)

@@ -78,7 +78,7 @@ impl Round for Scheduler {
         let store = &self.context.store;
         let state = store.state();
         self.seen = index(&state);
-        let offsite = OFFSITE.read_or_default(&state)?.0;
+        let offsite = state.get(OFFSITE)?;
         self.report.set(OFFSITE_BACKUP, offsite.summary());
 
         let leads = store.contact().leader == Some(self.context.node.id);

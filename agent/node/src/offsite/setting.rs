@@ -48,7 +48,7 @@ pub fn record_after_restore(
     address: &str,
     environment: Environment,
 ) -> Result<Offsite> {
-    let stored = OFFSITE.read_or_default(state)?.0;
+    let stored = state.get(OFFSITE)?;
     let now = clock::unix_millis();
     let every = stored.setting.map(|setting| setting.every);
     Ok(Offsite {

@@ -43,7 +43,7 @@ impl VolumeBackups {
                 this.unreadable.insert(name.clone(), error);
             }
         }
-        for group in recorded_groups(&VOLUMES.read_or_default(&contents.state)?.0) {
+        for group in recorded_groups(&contents.state.get(VOLUMES)?) {
             if group.iter().any(|name| this.external.contains_key(name)) {
                 this.choose_complete(&group).await?;
             }

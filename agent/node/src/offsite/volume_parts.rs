@@ -41,7 +41,7 @@ impl Job<'_> {
         let mut requests = 0;
         loop {
             let all = record::read(store).await?;
-            let pins = PINS.read_or_default(&store.state())?.0;
+            let pins = store.state().get(PINS)?;
             let mut found = refresh(&all, &pins, since);
             if all.volumes.values().any(|volume| volume.job.is_some()) {
                 active = clock::now();
@@ -78,12 +78,12 @@ impl Job<'_> {
         snapshots: &[Snapshot],
         is_repairing: bool,
     ) -> Result<BTreeMap<String, Source>> {
-        let all = VOLUMES.read_or_default(state)?.0;
+        let all = state.get(VOLUMES)?;
         let key = &self.context.key;
-        let states = BACKUP_STATES.read_or_default(state)?.0;
+        let states = state.get(BACKUP_STATES)?;
         let mut chosen = newest_backups(&all, &states);
         let mut sources = BTreeMap::new();
-        let pins = PINS.read_or_default(state)?.0;
+        let pins = state.get(PINS)?;
         for (name, volume) in &all.volumes {
             if let Some(awaited) = pins.awaited(name, volume) {
                 sources.insert(name.clone(), self.awaited_source(awaited, snapshots)?);
@@ -199,7 +199,7 @@ impl Job<'_> {
         }
         if !absent.is_empty() {
             let previous = self.previous_parts(&snapshots).await?;
-            let all = VOLUMES.read_or_default(state)?.0;
+            let all = state.get(VOLUMES)?;
             let carried = carry_over(&all, absent, previous, draft.manifest.time);
             draft.manifest.volumes.extend(carried.parts);
             draft.manifest.omitted.extend(carried.omitted);

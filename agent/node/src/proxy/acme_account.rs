@@ -27,9 +27,7 @@ impl<'a> AcmeAccount<'a> {
         authority: &'a Authority,
         directory: &'a str,
     ) -> Result<Self, ProxyError> {
-        let (options, _) = CA_OPTIONS
-            .named(directory)
-            .read_or_default(&store.state())?;
+        let options = store.state().get(CA_OPTIONS.named(directory))?;
         Ok(Self {
             store,
             authority,
@@ -42,9 +40,7 @@ impl<'a> AcmeAccount<'a> {
     /// Returns the stored account, or registers one.
     pub(super) async fn open(&self) -> Result<Account, ProxyError> {
         let state = self.store.state();
-        let (registered, _) = REGISTRATIONS
-            .named(self.directory)
-            .read_or_default(&state)?;
+        let registered = state.get(REGISTRATIONS.named(self.directory))?;
         let Some((stored, _)) = state.internal(&self.key()) else {
             return self.register().await;
         };
@@ -163,7 +159,7 @@ pub(super) async fn change_options(
         parse_roots(root)?;
     }
     let record = || CA_OPTIONS.named(directory);
-    let (stored, _) = record().read_or_default(&store.state())?;
+    let stored = store.state().get(record())?;
     let stored_key = open_hmac_key(authority, directory, &stored).ok();
     let hmac_key = match &change.eab_hmac_key {
         Some(key) => {

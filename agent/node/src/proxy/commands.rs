@@ -31,7 +31,7 @@ impl ProxyCommands<'_> {
         let state = self.store.state();
         let before = match records::setting(&state)? {
             Some(present) => present,
-            None => FORMER_SETTING.read_or_default(&state)?.0,
+            None => state.get(FORMER_SETTING)?,
         };
         let members: Vec<&Member> = state.members().map(AsRef::as_ref).collect();
         let setting = change.apply(before, &members).map_err(ProxyError::Wrong)?;

@@ -90,7 +90,7 @@ impl ProxyConfigServer {
             Some((key.strip_prefix(CHALLENGES)?.to_owned(), answer))
         });
         news.challenges = challenges.collect();
-        let (draining, _) = DRAINING.read_or_default(&state)?;
+        let draining = state.get(DRAINING)?;
         news.draining = draining.containers.into_keys().collect();
         if let Some(setting) = setting {
             news.certificates_only = setting.certificates_only;
@@ -177,7 +177,7 @@ fn stranded_services(state: &State) -> BTreeSet<String> {
     if !state.members().any(is_lost) {
         return BTreeSet::new();
     }
-    let (record, _) = VOLUMES.read_or_default(state).unwrap_or_default();
+    let record = state.get(VOLUMES).unwrap_or_default();
     let stranded = record.volumes.into_values().filter(|volume| {
         let owner = volume
             .owner

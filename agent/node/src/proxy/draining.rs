@@ -125,7 +125,7 @@ impl DrainLoop {
         let mut tasks = [of_services.map_err(failed)?, of_nodes.unwrap_or_default()].concat();
         tasks.retain(|task| self.proxied.contains(task.service_id()));
         let mut stopping = stopping_containers(&tasks, clock::unix_millis());
-        let (known, _) = DRAINING.read_or_default(&self.store.state())?;
+        let known = self.store.state().get(DRAINING)?;
         stopping.retain(|id, _| !known.containers.contains_key(id));
         if !stopping.is_empty() {
             // Swarm cannot stop the tasks on a node that is down, and they may be the last ones that serve.
@@ -144,7 +144,7 @@ impl DrainLoop {
     }
 
     async fn record(&mut self, stopping: &BTreeSet<String>) -> Result<(), ProxyError> {
-        let (known, _) = DRAINING.read_or_default(&self.store.state())?;
+        let known = self.store.state().get(DRAINING)?;
         let mut wanted = known.clone();
         let now = clock::unix_millis();
         wanted.update(stopping, now);

@@ -46,7 +46,7 @@ pub enum ProxyError {
 
 /// The proxy's settings, or `None` if it is disabled.
 pub fn setting(state: &State) -> Result<Option<Setting>, RecordError> {
-    Ok(SETTING.read(state)?.0)
+    Ok(state.find(SETTING)?)
 }
 
 pub(super) async fn set(
@@ -94,7 +94,7 @@ pub fn preflight(
     let zones = Zones::new(node.stack.as_str(), node.dc.as_str());
     let by_cluster = setting.as_ref().filter(|setting| setting.ca == CLUSTER);
     let zones = by_cluster.map(|_| &zones);
-    let (recorded, _) = SERVICES.read_or_default(state)?;
+    let recorded = state.get(SERVICES)?;
     let mut present = recorded.all();
     present.retain(|service| !removed.contains(&service.name.as_str()));
     let mut preflight = Preflight::of(&present, wanted, setting.as_ref(), zones);
@@ -115,11 +115,7 @@ pub fn certificates(state: &State) -> Result<BTreeMap<String, (Certificate, u64)
 pub(super) fn replaced_by_wildcards(state: &State) -> BTreeSet<&str> {
     let setting = setting(state).ok().flatten().unwrap_or_default();
     let is_replaced = |name: &str, own: &[u8]| {
-        let wildcard = CERTIFICATES
-            .named(&wildcard_of(name)?)
-            .read(state)
-            .ok()?
-            .0?;
+        let wildcard = state.find(CERTIFICATES.named(&wildcard_of(name)?)).ok()??;
         let own = CERTIFICATES.decode(own).ok()?;
         Some(prefers_wildcard(&own, &wildcard, &setting.ca, now()))
     };
@@ -205,7 +201,7 @@ pub fn inventory(state: &State, node: &LocalNode) -> Result<Inventory, RecordErr
         retained: retained.collect::<Result<_, RecordError>>()?,
         now: now(),
     };
-    if let Some(zone) = ZONE.read(state)?.0
+    if let Some(zone) = state.find(ZONE)?
         && has_acme
     {
         zone.want_wildcard(&mut inventory);

@@ -146,8 +146,11 @@ impl Images {
 
     async fn stack_content(&self, stack: &str) -> Result<StackContent, Refusal> {
         self.index.refresh().await;
-        let record = UPLOADED_BLOBS.named(stack);
-        let (uploaded, _) = record.read_or_default(&self.peers.store().state())?;
+        let uploaded = self
+            .peers
+            .store()
+            .state()
+            .get(UPLOADED_BLOBS.named(stack))?;
         Ok(StackContent {
             repositories: self.index.repositories_below(stack),
             uploaded,

@@ -71,7 +71,7 @@ impl Download {
         let contents = repository.download(backup, &work.join("state")).await?;
         let cluster = contents.state.cluster().cloned();
         let cluster = cluster.ok_or_else(|| refused("the backup's state belongs to no cluster"))?;
-        let (swarm, _) = COPY.read(&contents.state)?;
+        let swarm = contents.state.find(COPY)?;
         let swarm = swarm.filter(|swarm| Some(&swarm.digest) == contents.manifest.swarm.as_ref());
         if swarm.is_none() && contents.manifest.swarm.is_some() {
             return Err(refused(

@@ -78,7 +78,7 @@ pub async fn install(
     let disk = &installer.disk;
     let node = &installer.node;
     let key = &installer.key;
-    let (volumes, _) = VOLUMES.read_or_default(download.state())?;
+    let volumes = download.state().get(VOLUMES)?;
     let awaited = awaited(&download.volumes, &volumes, &download.repository, key)?;
     if download.is_rehearsal() {
         on_step("Isolating this host from the original cluster");

@@ -52,7 +52,7 @@ impl FailureReporter {
 
     async fn review(&mut self) -> Result<(), DeployError> {
         let state = self.store.state();
-        let (nodes, _) = NODES.read_or_default(&state).unwrap_or_default();
+        let nodes = state.get(NODES).unwrap_or_default();
         let members = cluster_nodes(&state);
         drop(state);
         match nodes.nodes.get(&self.node) {

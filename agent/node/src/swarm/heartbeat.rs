@@ -77,7 +77,7 @@ async fn down_event(
     own: NodeId,
     down: &str,
 ) -> Option<NewEvent> {
-    let nodes = NODES.read_or_default(&store.state()).ok()?.0.nodes;
+    let nodes = store.state().get(NODES).ok()?.nodes;
     let name = &nodes.values().find(|node| node.swarm == down)?.name;
     let leads = engine.leads_swarm(&nodes.get(&own)?.swarm).await;
     leads.then(|| NewEvent {

@@ -74,7 +74,7 @@ pub fn offer_to(state: &State, caller: NodeId) -> Result<Option<JoinOffer>, Reco
 
 /// The newest copy of the Swarm's state.
 pub fn newest_copy(state: &State) -> Option<SwarmCopy> {
-    COPY.read(state).ok()?.0
+    state.find(COPY).ok()?
 }
 
 /// The Swarm's id of the node of the member with this name. Host names are not unique there: a dead

@@ -322,7 +322,7 @@ impl SwarmLoop {
             Role::Server => offer_to(&state, self.node)?,
             _ => observed.offer.clone(),
         };
-        let newest = COPY.read(&state)?.0;
+        let newest = state.find(COPY)?;
         let has = |copy: &SwarmCopy| {
             let server = self.server.as_ref();
             server.is_some_and(|server| server.copies.has(&copy.digest))

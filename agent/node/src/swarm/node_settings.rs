@@ -40,7 +40,7 @@ pub(crate) async fn keep_node_settings(
 }
 
 async fn review(node: NodeId, store: &Store, engine: &LocalEngine) -> Result<(), WorkError> {
-    let own = NODES.read_or_default(&store.state())?.0.nodes.remove(&node);
+    let own = store.state().get(NODES)?.nodes.remove(&node);
     match own {
         Some(own) if engine.leads_swarm(&own.swarm).await => {}
         _ => return Ok(()),

@@ -109,7 +109,7 @@ impl Report {
         let single = single.iter().map(|(name, nodes)| format!("{name}={nodes}"));
         self.node.set(facts::SWARM_SINGLE, Vec::from_iter(single));
         let host_data = swarm.map(|swarm| {
-            let (known, _) = HOST_DIRECTORIES.read_or_default(state).unwrap_or_default();
+            let known = state.get(HOST_DIRECTORIES).unwrap_or_default();
             known.with(&swarm.host_data)
         });
         self.node

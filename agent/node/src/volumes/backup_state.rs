@@ -17,7 +17,7 @@ use super::error::Result;
 
 /// Reads this server's replica, which is at least as new as the last linearizable read or write.
 pub(crate) fn read(store: &Store) -> Result<BackupStates> {
-    Ok(BACKUP_STATES.read_or_default(&store.state())?.0)
+    Ok(store.state().get(BACKUP_STATES)?)
 }
 
 /// Changes the states of several volumes at once. `edit` gets each volume as it is recorded now.
@@ -27,7 +27,7 @@ pub(crate) async fn change(
     mut edit: impl FnMut(&str, &Volume, &mut BackupState),
 ) -> Result {
     let changed = store.update(BACKUP_STATES, |states| -> Result {
-        let all = VOLUMES.read_or_default(&store.state())?.0;
+        let all = store.state().get(VOLUMES)?;
         for name in volumes.keys() {
             if let Some(volume) = all.volumes.get(name) {
                 states.edit(name, volume, |state| edit(name, volume, state));
@@ -84,8 +84,8 @@ impl Round for BackupReporter {
     async fn round(&mut self) -> RoundResult {
         let state = self.store.state();
         self.seen = indexes(&state);
-        if let (Some(states), _) = BACKUP_STATES.read(&state)? {
-            let health = states.report(&VOLUMES.read_or_default(&state)?.0);
+        if let Some(states) = state.find(BACKUP_STATES)? {
+            let health = states.report(&state.get(VOLUMES)?);
             self.report.set(BACKUP_HEALTH, health);
         }
         Ok(Next::OnTick)

@@ -388,8 +388,7 @@ impl Round for Coordinator {
             self.change_since(seen).await;
             let state = self.context.store.state();
             seen = plan::VOLUMES.index(&state);
-            has_begun =
-                (plan::VOLUMES.read_or_default(&state)).is_ok_and(|(all, _)| is_urgent(&all));
+            has_begun = state.get(plan::VOLUMES).is_ok_and(|all| is_urgent(&all));
         }
     }
 
@@ -408,7 +407,7 @@ impl Round for Coordinator {
         self.labelling
             .retain(|job_id, task| !task.is_finished() && self.running.contains_key(job_id));
         self.separate_restores.stop_replaced(&state)?;
-        let (members, _) = NODES.read_or_default(&state)?;
+        let members = state.get(NODES)?;
         let leads = match members.nodes.get(&self.context.node) {
             Some(own) => self.context.engine.leads_swarm(&own.swarm).await,
             None => false,

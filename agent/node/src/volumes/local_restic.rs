@@ -145,9 +145,8 @@ impl LocalRestic {
         former_key: &str,
     ) -> Result {
         let mut all = record::read(&self.store).await?;
-        let pins = || PINS.read_or_default(&self.store.state());
         let check = |all: &Volumes| -> Result {
-            let pins = pins()?.0;
+            let pins = self.store.state().get(PINS)?;
             let backups = backup_state::read(&self.store)?;
             let refusal = adoption_refusal(name, repository, all, &pins, &backups);
             refusal.map_or(Ok(()), |why| Err(refused(why)))

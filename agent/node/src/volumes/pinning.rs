@@ -19,7 +19,7 @@ use crate::docker::{Filter, LocalEngine};
 
 pub(crate) async fn read(store: &Store) -> Result<Pins> {
     store.linearize().await?;
-    Ok(PINS.read_or_default(&store.state())?.0)
+    Ok(store.state().get(PINS)?)
 }
 
 pub(crate) async fn change(store: &Store, mut edit: impl FnMut(&mut Pins)) -> Result<Pins> {
@@ -33,7 +33,7 @@ pub(crate) async fn change(store: &Store, mut edit: impl FnMut(&mut Pins)) -> Re
 /// Forgets that the moves of these volumes were forced. Otherwise a move that begins while any later request
 /// is pending would count as forced too.
 pub(crate) async fn end_forced_moves(store: &Store, names: BTreeSet<String>) -> Result {
-    let (pins, _) = PINS.read_or_default(&store.state())?;
+    let pins = store.state().get(PINS)?;
     if !pins.forced_moves.is_disjoint(&names) {
         let edit = |pins: &mut Pins| pins.forced_moves.retain(|name| !names.contains(name));
         change(store, edit).await?;

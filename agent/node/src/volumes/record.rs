@@ -18,7 +18,7 @@ pub(crate) type Environment = BTreeMap<String, String>;
 /// Reads the record with a linearizable read.
 pub(crate) async fn read(store: &Store) -> Result<Volumes> {
     store.linearize().await?;
-    Ok(VOLUMES.read_or_default(&store.state())?.0)
+    Ok(store.state().get(VOLUMES)?)
 }
 
 /// Changes the record, retrying after concurrent changes, and returns the result.
@@ -32,7 +32,7 @@ pub(crate) async fn change(
 /// Reads the record of restores linearizably.
 pub(crate) async fn restores(store: &Store) -> Result<Restores> {
     store.linearize().await?;
-    Ok(RESTORES.read_or_default(&store.state())?.0)
+    Ok(store.state().get(RESTORES)?)
 }
 
 pub(crate) async fn change_restores(store: &Store, mut edit: impl FnMut(&mut Restores)) -> Result {

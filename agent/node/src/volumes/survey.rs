@@ -56,7 +56,7 @@ pub(super) fn nodes(
     listed: &[spec::Node],
     holdings: impl Fn(NodeId) -> Option<Holdings>,
 ) -> Vec<Node> {
-    let upgrade = IN_PLACE.read(state).ok().and_then(|(upgrade, _)| upgrade);
+    let upgrade = state.find(IN_PLACE).ok().flatten();
     let nodes = members.nodes.iter().filter_map(|(id, entry)| {
         Some(Node {
             id: *id,
@@ -126,7 +126,7 @@ pub(super) async fn all(store: &Arc<Store>, engine: &LocalEngine) -> Result<Vec<
     let deadline = clock::now() + RECORDED_WITHIN;
     let (state, members) = loop {
         let state = store.state();
-        let (members, _) = NODES.read_or_default(&state)?;
+        let members = state.get(NODES)?;
         let Some(Member { name, .. }) = unrecorded(&state, &members, &listed).map(Arc::as_ref)
         else {
             break (state, members);
@@ -158,8 +158,8 @@ pub(crate) async fn unlabel_rolled_back(
 ) -> Result {
     let state = store.state();
     let tls = member_tls(store)?;
-    let members = NODES.read_or_default(&state)?.0;
-    let mut volumes = VOLUMES.read_or_default(&state)?.0.volumes;
+    let members = state.get(NODES)?;
+    let mut volumes = state.get(VOLUMES)?.volumes;
     let Some((&node, _)) = members
         .nodes
         .iter()

@@ -74,9 +74,9 @@ async fn decide(
         store.linearize().await?;
     }
     let state = store.state();
-    let (volumes, _) = VOLUMES.read_or_default(&state)?;
-    let (pins, _) = PINS.read_or_default(&state)?;
-    let (members, _) = NODES.read_or_default(&state)?;
+    let volumes = state.get(VOLUMES)?;
+    let pins = state.get(PINS)?;
+    let members = state.get(NODES)?;
     let check = DirectoryCheck {
         volumes: &volumes,
         pins: &pins,

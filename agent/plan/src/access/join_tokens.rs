@@ -20,11 +20,9 @@ pub struct TokenDate {
 }
 
 pub fn expires_at(state: &State, id: TokenId) -> Option<u64> {
-    TOKEN_DATES
-        .named(&id.to_string())
-        .read(state)
-        .ok()?
-        .0?
+    state
+        .find(TOKEN_DATES.named(&id.to_string()))
+        .ok()??
         .expires
 }
 
@@ -47,7 +45,7 @@ pub fn browser_logins(state: &State) -> impl Iterator<Item = (TokenId, TokenDate
 
 /// The date of a token from an earlier version is known only while its event is kept.
 pub fn created_at(state: &State, id: TokenId) -> Option<u64> {
-    let (recorded, _) = TOKEN_DATES.named(&id.to_string()).read(state).ok()?;
+    let recorded = state.find(TOKEN_DATES.named(&id.to_string())).ok()?;
     let event = || {
         state
             .events()

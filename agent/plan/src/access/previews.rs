@@ -30,7 +30,7 @@ pub fn matches(pattern: &str, stack: &str) -> bool {
 
 /// The pattern whose token has created the stack.
 pub fn claimed_by(state: &State, stack: &str) -> Option<String> {
-    let preview = PREVIEWS.named(stack).read(state).ok()?.0?;
+    let preview = state.find(PREVIEWS.named(stack)).ok()??;
     preview.is_claimed.then_some(preview.pattern)
 }
 

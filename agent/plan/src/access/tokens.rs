@@ -63,7 +63,7 @@ impl RestrictedTokenRow {
 
 /// A record that this version cannot read grants nothing.
 pub fn restricted_token(state: &State, id: TokenId) -> Option<RestrictedTokenRow> {
-    RESTRICTED_TOKENS.named(&id.to_string()).read(state).ok()?.0
+    state.find(RESTRICTED_TOKENS.named(&id.to_string())).ok()?
 }
 
 /// Whether a token that can deploy is valid at `now`.

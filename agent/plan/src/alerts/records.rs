@@ -89,7 +89,7 @@ impl Alerts {
 }
 
 pub fn delivery_status(state: &State, target: &str) -> DeliveryStatus {
-    let (alerts, _) = ALERTS.read_or_default(state).unwrap_or_default();
+    let alerts = state.get(ALERTS).unwrap_or_default();
     DeliveryStatus {
         waiting: alerts.outbox.waiting_for(target).count(),
         ..alerts.deliveries.get(target).cloned().unwrap_or_default()

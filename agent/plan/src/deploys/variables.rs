@@ -127,7 +127,7 @@ pub fn is_new_stack(state: &State, stack: &str) -> bool {
 /// Whether a token with a pattern has created the stack, or such a stack was purged and its name is unused since.
 /// A name that merely fits a pattern may be an operator's.
 pub fn is_or_was_preview(state: &State, stack: &str) -> bool {
-    let (removed, _) = REMOVED_PREVIEWS.read_or_default(state).unwrap_or_default();
+    let removed = state.get(REMOVED_PREVIEWS).unwrap_or_default();
     claimed_by(state, stack).is_some() || removed.contains(stack) && is_new_stack(state, stack)
 }
 
@@ -147,10 +147,8 @@ pub fn pattern_of(
     of_token: Option<&str>,
 ) -> Result<Option<String>, RecordError> {
     if !is_new_stack(state, stack) {
-        return Ok(PREVIEWS
-            .named(stack)
-            .read(state)?
-            .0
+        return Ok(state
+            .find(PREVIEWS.named(stack))?
             .map(|preview| preview.pattern));
     }
     let patterns = VARIABLES.entries(state).map(|(name, ..)| name);

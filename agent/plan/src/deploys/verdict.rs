@@ -194,7 +194,7 @@ pub struct Verdicts(pub BTreeMap<u64, Verdict>);
 
 /// Returns `None` also for a record that cannot be read.
 pub fn verdict_of(state: &State, deploy: &Deploy) -> Option<Verdict> {
-    VERDICTS.named(&deploy.content).read(state).ok()?.0
+    state.find(VERDICTS.named(&deploy.content)).ok()?
 }
 
 impl Verdicts {

@@ -109,7 +109,7 @@ impl Copies {
                 own.insert(architectures, record.digest);
             }
         }
-        let (members, _) = NODES.read_or_default(state).unwrap_or_default();
+        let members = state.get(NODES).unwrap_or_default();
         Self {
             host: registry_host(state),
             indexes,

@@ -124,7 +124,7 @@ pub fn all(state: &State) -> impl Iterator<Item = (String, Job)> {
 
 /// `None` if the run has not ended, or has printed nothing.
 pub fn output(state: &State, run: &Run) -> Option<EncryptedOutput> {
-    let (output, _) = OUTPUTS.named(&run.service).read(state).ok()?;
+    let output = state.find(OUTPUTS.named(&run.service)).ok()?;
     output.filter(|_| run.state.has_ended())
 }
 

@@ -25,8 +25,8 @@ pub struct AfterRecovery {
 impl AfterRecovery {
     /// Returns `None` if the cluster was never recovered or restored.
     pub fn of(state: &State) -> Option<Self> {
-        let recovery = RECOVERY.read(state).ok()?.0?;
-        let recorded = AFTER_RECOVERY.read_or_default(state).ok()?.0;
+        let recovery = state.find(RECOVERY).ok()??;
+        let recorded = state.get(AFTER_RECOVERY).ok()?;
         Some(recorded.in_epoch(recovery.epoch, recovery.kept.len()))
     }
 

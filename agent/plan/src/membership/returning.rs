@@ -47,9 +47,9 @@ pub fn is_awaited(state: &State, member: &Member, voters: &BTreeSet<NodeId>) -> 
         return false;
     }
     if member.role == Role::Worker {
-        let volumes = VOLUMES.read_or_default(state);
-        return volumes
-            .is_ok_and(|(all, _)| all.volumes.values().any(|volume| volume.is_on(member.id)));
+        return state
+            .get(VOLUMES)
+            .is_ok_and(|all| all.volumes.values().any(|volume| volume.is_on(member.id)));
     }
     let has_failed = |id: &&NodeId| {
         state
@@ -64,9 +64,9 @@ pub fn is_awaited(state: &State, member: &Member, voters: &BTreeSet<NodeId>) -> 
 /// Whether a member has been unreachable for longer than `timing.reap`. New volumes no longer wait for its report.
 pub fn is_overdue(state: &State, member: &Member) -> bool {
     member.status == MemberStatus::Failed
-        && ABSENT
-            .read_or_default(state)
-            .is_ok_and(|(absent, _)| absent.awaited.contains(&member.id))
+        && state
+            .get(ABSENT)
+            .is_ok_and(|absent| absent.awaited.contains(&member.id))
 }
 
 /// Whether a server in the epoch `own` may decide about a node in the epoch `theirs`. After a recovery, the old servers

@@ -51,7 +51,7 @@ pub fn replace_credentials<E: From<StateError> + From<RecordError>>(
         }
     }
     let (mut volumes, index) = VOLUMES.read_or_default(state)?;
-    let (mut pins, _) = PINS.read_or_default(state)?;
+    let mut pins = state.get(PINS)?;
     for volume in volumes
         .volumes
         .values_mut()
@@ -115,7 +115,7 @@ pub fn checklist(old: &State, with_host_access: &[String]) -> Result<Vec<String>
         "Revoke the old public HTTPS certificates at their CA. They stay valid until then.",
         "Reinstall every old node before it returns, including those that were offline.",
     ].map(str::to_owned));
-    let (volumes, _) = VOLUMES.read_or_default(old)?;
+    let volumes = old.get(VOLUMES)?;
     let outside = volumes
         .volumes
         .iter()

@@ -104,8 +104,8 @@ impl NewCluster<'_> {
         if index == 0 {
             return Ok(Vec::new());
         }
-        let (mut pins, _) = PINS.read_or_default(state)?;
-        let (mut backups, _) = BACKUP_STATES.read_or_default(state)?;
+        let mut pins = state.get(PINS)?;
+        let mut backups = state.get(BACKUP_STATES)?;
         for (name, volume) in &mut pins.unpinned {
             cancel_jobs(volume);
             if volume.repository.is_own() {

@@ -358,12 +358,12 @@ fn the_restored_state_has_one_member_and_no_unfinished_work() {
     );
     assert!(state.is_fenced(NodeId::from_u128(1)) && state.is_fenced(NodeId::from_u128(2)));
     assert_eq!(state.internal("restic/db/config"), None);
-    let (volumes, _) = VOLUMES.read_or_default(&state).unwrap();
+    let volumes = state.get(VOLUMES).unwrap();
     assert_eq!(volumes.volumes["db"], Volume::default());
-    let (history, _) = DEPLOYS.named("shop").read_or_default(&state).unwrap();
+    let history = state.get(DEPLOYS.named("shop")).unwrap();
     assert!(matches!(history.deploys[0].progress, Progress::Failed(_)));
     assert_eq!(history.deploys[0].kept, [server.id].into());
-    let (verdict, _) = VERDICTS.named("digest").read_or_default(&state).unwrap();
+    let verdict = state.get(VERDICTS.named("digest")).unwrap();
     assert!(verdict.outcome.is_some() && !verdict.wants_rollback());
 }
 

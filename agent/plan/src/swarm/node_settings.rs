@@ -56,7 +56,7 @@ pub enum Step {
 
 /// Whether [`steps`] may have more to do than to save a label that an operator has changed.
 pub fn is_urgent(state: &State) -> bool {
-    let (recorded, _) = NODES.read_or_default(state).unwrap_or_default();
+    let recorded = state.get(NODES).unwrap_or_default();
     let is_current = |key: &str, record: &[u8]| {
         let member = state.member(key.parse().ok()?)?;
         Some(recorded.nodes.get(&member.id)?.swarm == NODE_SETTINGS.decode(record).ok()?.node)
@@ -71,8 +71,8 @@ pub fn is_urgent(state: &State) -> bool {
 
 /// `listed` has the Swarm's nodes as Docker lists them.
 pub fn steps(state: &State, listed: &[Node]) -> Result<Vec<Step>, RecordError> {
-    let recorded = NODES.read_or_default(state)?.0.nodes;
-    let absent = ABSENT.read_or_default(state)?.0;
+    let recorded = state.get(NODES)?.nodes;
+    let absent = state.get(ABSENT)?;
     let swarm_node = |id: NodeId| find_node(listed, &recorded.get(&id)?.swarm);
     let mut steps = Vec::new();
     for member in state.members() {
@@ -81,7 +81,7 @@ pub fn steps(state: &State, listed: &[Node]) -> Result<Vec<Step>, RecordError> {
         };
         let labels = node.labels().as_object().into_iter().flatten();
         let labels = labels.filter(|(key, _)| !key.starts_with(&label("")));
-        let saved = NODE_SETTINGS.named(&member.id.to_string()).read(state)?.0;
+        let saved = state.find(NODE_SETTINGS.named(&member.id.to_string()))?;
         let before = saved.clone().unwrap_or_default();
         let is_leaving = member.status == MemberStatus::Leaving;
         let is_drained = node.is_drained();

@@ -124,9 +124,9 @@ pub fn relevant_indexes(state: &State) -> Vec<u64> {
 
 /// What everybody may know of the Swarm.
 pub fn summary(state: &State) -> Result<SwarmSummary, RecordError> {
-    let managers = MANAGERS.read_or_default(state)?.0;
+    let managers = state.get(MANAGERS)?;
     Ok(SwarmSummary {
-        copy: COPY.read(state)?.0.map(|copy| (copy.digest, copy.time)),
+        copy: state.find(COPY)?.map(|copy| (copy.digest, copy.time)),
         managers: managers.managers,
         locked: managers.locked,
     })
@@ -134,7 +134,7 @@ pub fn summary(state: &State) -> Result<SwarmSummary, RecordError> {
 
 /// The recorded services of the Swarm.
 pub fn services(state: &State) -> Result<Vec<SwarmService>, RecordError> {
-    Ok(SERVICES.read_or_default(state)?.0.services)
+    Ok(state.get(SERVICES)?.services)
 }
 
 fn indexed<T: DeserializeOwned>(

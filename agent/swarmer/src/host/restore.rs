@@ -50,9 +50,7 @@ pub(super) async fn describe(source: BackupSource) -> Result<(), Failure> {
         stack: cluster.stack.to_string(),
         dc: cluster.dc.to_string(),
         ca: download.ca().to_owned(),
-        is_encrypted: ENCRYPTION
-            .read_or_default(state)
-            .is_ok_and(|(setting, _)| setting.enabled),
+        is_encrypted: state.get(ENCRYPTION).is_ok_and(|setting| setting.enabled),
         registry_port: server
             .map(|server| server.ports.registry)
             .filter(|port| *port != 0),

@@ -74,7 +74,7 @@ pub(crate) fn plan(download: &Download, machine: Option<&Machine>) -> Vec<String
     } else {
         lines.extend(consequences)
     }
-    if let Ok((Some(zone), _)) = ZONE.read(download.state())
+    if let Ok(Some(zone)) = download.state().find(ZONE)
         && !download.is_rehearsal()
     {
         lines.push(format!("Point {} at the new servers. Until then, the owners of the old addresses could answer for {}.", Vec::from_iter(zone.name_servers.into_keys()).join(", "), zone.name));

@@ -91,7 +91,7 @@ async fn change(
 pub(crate) async fn show(api: Api, request: Request) -> Outcome {
     api.parts().authority()?;
     let mode = prepare_read(&api, &request).await?;
-    let (targets, _) = TARGETS.read_or_default(&api.store().state())?;
+    let targets = api.store().state().get(TARGETS)?;
     Ok(stamp_contact(&api, mode, settings(&api, &targets)))
 }
 
@@ -182,7 +182,7 @@ pub(crate) async fn test(api: Api, request: Request) -> Outcome {
     let key = api.parts().authority()?.data_key();
     let name = request.tail();
     prepare_read(&api, &request).await?;
-    let (targets, _) = TARGETS.read_or_default(&api.store().state())?;
+    let targets = api.store().state().get(TARGETS)?;
     let target = targets.get(name)?;
     let node = api.node();
     let others = request.query.has("all");
@@ -203,7 +203,7 @@ pub(crate) async fn check_connections(api: Api, request: Request) -> Outcome {
     let key = &api.parts().authority()?.data_key();
     prepare_read(&api, &request).await?;
     let state = api.store().state();
-    let (targets, _) = TARGETS.read_or_default(&state)?;
+    let targets = state.get(TARGETS)?;
     let mut checks = Vec::new();
     let heartbeat = targets
         .heartbeat

@@ -48,7 +48,7 @@ pub(crate) async fn status(api: Api, request: Request) -> Outcome {
 pub(super) async fn current_status(api: &Api) -> ClusterStatus {
     let mut status = status_without_findings(api).await;
     if api.store().is_replica()
-        && let Ok((Some(recorded), _)) = VOLUMES.read(&api.store().state())
+        && let Ok(Some(recorded)) = api.store().state().find(VOLUMES)
     {
         refresh_pinned(&mut status, &recorded);
     }
@@ -281,10 +281,10 @@ fn view(api: &Api, state: &State, report: &StatusReport, problem: Option<String>
         ca_expires: ca_expires(state),
         revoked_with_login: join_tokens::revoked_with_login(state).map(|id| id.to_string()),
         has_deployer_token: has_deployer_token(state, clock::unix_millis()),
-        left_drained: IN_PLACE
-            .read(state)
+        left_drained: state
+            .find(IN_PLACE)
             .ok()
-            .and_then(|(found, _)| found)
+            .flatten()
             .map(|upgrade| upgrade.left_drained())
             .unwrap_or_default(),
         cancelled_leaves: cancelled_leaves(state),

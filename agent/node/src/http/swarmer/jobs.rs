@@ -45,9 +45,10 @@ impl From<RequestError> for Problem {
 /// The job that ends the path. For a token that is limited to stacks, the jobs of other stacks do not exist.
 fn named<'r>(api: &Api, request: &'r Request) -> Result<(&'r str, Job), Problem> {
     let name = request.argument("Missing job name")?;
-    let (job, _) = JOBS
-        .named(name)
-        .read(&api.store().state())
+    let job = api
+        .store()
+        .state()
+        .find(JOBS.named(name))
         .map_err(Problem::failed)?;
     let job = job.filter(|job| api.sees_stack(request, job.stack.as_deref()));
     let unknown = || RequestError::Refused(Refusal::Unknown(name.to_owned()));

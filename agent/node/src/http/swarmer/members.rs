@@ -52,7 +52,7 @@ pub(crate) async fn remove(api: Api, request: Request) -> Outcome {
 
 /// Keeps out a node that the cluster has removed after a timeout. `None`: there is no such node.
 async fn bar(api: &Api, request: &Request) -> Result<Option<Reply>, Problem> {
-    let (absent, _) = ABSENT.read_or_default(&api.store().state())?;
+    let absent = api.store().state().get(ABSENT)?;
     let Some((id, node)) = absent.find(request.argument("Missing node name")?) else {
         return Ok(None);
     };

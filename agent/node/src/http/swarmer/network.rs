@@ -34,7 +34,7 @@ async fn swarm(api: &Api) -> Option<SwarmPeers> {
 pub(crate) async fn show(api: Api) -> Outcome {
     api.store().linearize().await?;
     let state = api.store().state();
-    let (encryption, _) = ENCRYPTION.read_or_default(&state).map_err(unreadable)?;
+    let encryption = state.get(ENCRYPTION).map_err(unreadable)?;
     let configured = api.parts().config().map(|config| &config.firewall);
     let firewall = configured.filter(|firewall| firewall.enabled);
     let swarm = tokio::time::timeout(ENGINE_TIMEOUT, swarm(&api)).await;
@@ -63,7 +63,7 @@ pub(crate) async fn set_encryption(api: Api, request: Request) -> Outcome {
     };
     api.store().linearize().await?;
     let state = api.store().state();
-    let (before, _) = ENCRYPTION.read_or_default(&state).map_err(unreadable)?;
+    let before = state.get(ENCRYPTION).map_err(unreadable)?;
     // An explicit `off` is stored too, so that it wins over the default of a Swarm that is still to be created.
     let put = ENCRYPTION.put(Some(&Encryption { enabled }), None);
     api.act(&request, put.map_err(unreadable)?).await?;

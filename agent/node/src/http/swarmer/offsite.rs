@@ -39,8 +39,11 @@ async fn read(api: &Api, request: &Request) -> Result<Offsite, Problem> {
     if !request.query.has("stale") {
         api.store().linearize().await?;
     }
-    let read = OFFSITE.read_or_default(&api.store().state());
-    Ok(read.map_err(VolumeError::from)?.0)
+    Ok(api
+        .store()
+        .state()
+        .get(OFFSITE)
+        .map_err(VolumeError::from)?)
 }
 
 pub(crate) async fn show(api: Api, request: Request) -> Outcome {
@@ -130,7 +133,7 @@ pub(crate) async fn turn_off(api: Api, request: Request) -> Outcome {
 
 pub(crate) async fn retention(api: Api, request: Request) -> Outcome {
     read(&api, &request).await?;
-    let (stored, _) = RETENTION.read_or_default(&api.store().state())?;
+    let stored = api.store().state().get(RETENTION)?;
     let answer = RetentionSettings {
         volumes: Some(stored.volumes.unwrap_or_default()),
         offsite: Some(stored.offsite.unwrap_or_default()),

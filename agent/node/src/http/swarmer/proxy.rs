@@ -41,7 +41,7 @@ pub(crate) async fn show(api: Api) -> Outcome {
     let found = proxy::sites(&state, &setting, api.node())?;
     let members: Vec<&Member> = state.members().map(AsRef::as_ref).collect();
     let options = CA_OPTIONS.named(setting.directory().unwrap_or_default());
-    let (options, _) = options.read_or_default(&state)?;
+    let options = state.get(options)?;
     let answer = json!({
         "Setting": setting,
         "Gone": setting.gone(&members),

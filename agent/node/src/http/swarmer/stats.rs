@@ -127,7 +127,7 @@ impl<'r> Scope<'r> {
 
 /// Includes the services of the remembered deploys that no longer exist.
 async fn services_of(api: &Api, stack: &str) -> Result<BTreeSet<String>, Problem> {
-    let (history, _) = DEPLOYS.named(stack).read_or_default(&api.store().state())?;
+    let history = api.store().state().get(DEPLOYS.named(stack))?;
     let deployed = history
         .deploys
         .into_iter()

@@ -253,7 +253,7 @@ pub(crate) async fn remove(api: Api, request: Request) -> Outcome {
 pub(crate) async fn crashes(api: Api, request: Request) -> Outcome {
     let name = name(&request)?;
     api.check_service(&request, name).await?;
-    let (mut crashes, _) = CRASHES.named(name).read_or_default(&api.store().state())?;
+    let mut crashes = api.store().state().get(CRASHES.named(name))?;
     let is_limited = request.caller.stacks().is_some();
     for series in &mut crashes.series {
         series.log = (api.parts().deploys()?)
@@ -292,7 +292,7 @@ pub(crate) async fn show_node(api: Api, request: Request) -> Outcome {
 pub(crate) async fn platforms(api: Api, request: Request) -> Outcome {
     let nodes = api.parts().manager()?.list_nodes(Filter::ALL).await?;
     let state = api.store().state();
-    let (pinned, _) = VOLUMES.read_or_default(&state)?;
+    let pinned = state.get(VOLUMES)?;
     let sees_volume = |name: &str| {
         let stack = pinned
             .volumes

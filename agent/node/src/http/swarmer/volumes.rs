@@ -55,8 +55,8 @@ async fn check_visible(api: &Api, request: &Request, name: &str) -> Result<(), V
 
 /// Finds a pinned volume, or an unpinned one whose key and backups are kept.
 fn pinned_or_unpinned(state: &State, name: &str) -> Result<Volume, VolumeError> {
-    let found = match VOLUMES.read_or_default(state)?.0.volumes.remove(name) {
-        None => PINS.read_or_default(state)?.0.unpinned.remove(name),
+    let found = match state.get(VOLUMES)?.volumes.remove(name) {
+        None => state.get(PINS)?.unpinned.remove(name),
         pinned => pinned,
     };
     found.ok_or_else(|| VolumeError::Unknown(name.to_owned()))
@@ -64,8 +64,8 @@ fn pinned_or_unpinned(state: &State, name: &str) -> Result<Volume, VolumeError> 
 
 pub(super) fn details(state: &State, name: &str) -> Result<VolumeDetails, VolumeError> {
     let volume = pinned_or_unpinned(state, name)?;
-    let all = VOLUMES.read_or_default(state)?.0;
-    let states = BACKUP_STATES.read_or_default(state)?.0;
+    let all = state.get(VOLUMES)?;
+    let states = state.get(BACKUP_STATES)?;
     let mut own = states.of(name, &volume);
     own.sizes
         .retain(|size| volume.backups.iter().any(|backup| backup.time == size.time));
@@ -86,8 +86,8 @@ pub(super) fn details(state: &State, name: &str) -> Result<VolumeDetails, Volume
 }
 
 fn summaries(state: &State) -> Result<Vec<Summary>, VolumeError> {
-    let all = VOLUMES.read_or_default(state)?.0;
-    let mut health = BACKUP_STATES.read_or_default(state)?.0.report(&all);
+    let all = state.get(VOLUMES)?;
+    let mut health = state.get(BACKUP_STATES)?.report(&all);
     let mut summaries = all.summaries();
     for summary in &mut summaries {
         summary.backup_health = health.remove(&summary.name).unwrap_or_default();

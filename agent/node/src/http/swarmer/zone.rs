@@ -18,7 +18,7 @@ struct NewZone {
 
 pub(crate) async fn show(api: Api) -> Outcome {
     api.parts().authority()?;
-    Ok(Reply::json(&ZONE.read(&api.store().state())?.0))
+    Ok(Reply::json(&api.store().state().find(ZONE)?))
 }
 
 fn check_cluster(api: &Api, zone: &str) -> Result<(), Problem> {
@@ -51,7 +51,7 @@ pub(crate) async fn set(api: Api, request: Request) -> Outcome {
     let new: NewZone = request.json("invalid zone")?;
     api.store().linearize().await?;
     let dns = &api.parts().server()?.public_dns;
-    let (earlier, _) = ZONE.read(&api.store().state())?;
+    let earlier = api.store().state().find(ZONE)?;
     let has_served = earlier
         .as_ref()
         .is_some_and(|zone| !zone.addresses().is_empty());

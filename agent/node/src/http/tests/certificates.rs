@@ -101,11 +101,9 @@ impl Cluster {
     /// Waits until the record of [`HOST`] fulfils `condition`.
     async fn record(&self, condition: impl Fn(&Certificate) -> bool) -> Certificate {
         let find = |state: &State| {
-            CERTIFICATES
-                .named(HOST)
-                .read(state)
+            state
+                .find(CERTIFICATES.named(HOST))
                 .unwrap()
-                .0
                 .filter(&condition)
         };
         self.wait(find).await

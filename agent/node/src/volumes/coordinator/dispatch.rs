@@ -36,7 +36,7 @@ pub(super) fn planned_services(
     let new = all.volumes.values().filter(|volume| volume.owner.is_none());
     let stacks: BTreeSet<&String> = new.filter_map(|volume| volume.stack.as_ref()).collect();
     let of_stack = |stack: &String| {
-        let history = DEPLOYS.named(stack).read(state).ok()?.0?;
+        let history = state.find(DEPLOYS.named(stack)).ok()??;
         let newest = history.deploys.last().filter(|_| history.removed.is_none());
         let verdict = verdict_of(state, newest?).filter(|verdict| verdict.outcome.is_none())?;
         let services = verdict.pinned_services.into_iter();

@@ -272,7 +272,7 @@ impl Host {
 /// snapshot's node, and those tasks must not start on empty volumes before the labels are corrected (V1).
 pub(crate) async fn bar_others(engine: &LocalEngine, state: &State, me: NodeId) -> Result {
     let root = engine.info().await?.root;
-    for (name, volume) in VOLUMES.read_or_default(state)?.0.volumes {
+    for (name, volume) in state.get(VOLUMES)?.volumes {
         let directory = VolumeDir::new(Path::new(&root), &name);
         let is_elsewhere =
             |owner: &Owner| owner.node != me && directory.holding().mark != Some(owner.mark);

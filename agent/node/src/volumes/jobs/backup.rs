@@ -89,9 +89,11 @@ impl Work {
         // The state comes first, so that a backup is held before it can expire.
         self.check_job_id().await?;
         let mut results = BTreeMap::new();
-        let retention = RETENTION
-            .read_or_default(&self.context.store.state())?
-            .0
+        let retention = self
+            .context
+            .store
+            .state()
+            .get(RETENTION)?
             .volumes
             .unwrap_or_default();
         backup_state::change(&self.context.store, &self.volumes, |name, _, state| {

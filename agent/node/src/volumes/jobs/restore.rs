@@ -79,7 +79,7 @@ impl Work {
     /// By volume: restic's environment and the snapshot of the backup at `time`. After `swarmer restore`, that
     /// backup may be in the off-site repository instead of the volume's.
     fn sources(&self, time: u64) -> Result<BTreeMap<String, (Environment, String)>> {
-        let (pins, _) = PINS.read_or_default(&self.context.store.state())?;
+        let pins = self.context.store.state().get(PINS)?;
         let key = &self.context.key;
         let mut sources = BTreeMap::new();
         let mut waiting = self.volumes.iter();
@@ -181,7 +181,7 @@ impl Work {
 
     /// Returns the owners that the volumes have after the undo of the restore at `time`.
     async fn previous_owners(&self, time: u64) -> Result<BTreeMap<String, Owner>> {
-        let (restores, _) = RESTORES.read_or_default(&self.context.store.state())?;
+        let restores = self.context.store.state().get(RESTORES)?;
         let point = restores.undo_points.iter().find(|point| point.time == time);
         let point = point.ok_or_else(|| refused("the restore is no longer recorded"))?;
         let view = VolumesInput {

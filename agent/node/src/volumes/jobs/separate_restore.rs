@@ -34,7 +34,7 @@ struct RestoreJob {
 impl SeparateRestores {
     /// Stops the jobs that a newer request or another leader has replaced.
     pub(crate) fn stop_replaced(&mut self, state: &State) -> Result {
-        let requests = RESTORES.read_or_default(state)?.0.separate;
+        let requests = state.get(RESTORES)?.separate;
         self.0.retain(|&job, task| {
             let mut all = requests.values();
             !task.is_finished()
@@ -49,7 +49,7 @@ impl SeparateRestores {
         context: &Arc<Context>,
         view: &VolumesInput<'_>,
     ) -> Result {
-        let requests = RESTORES.read_or_default(&context.store.state())?.0.separate;
+        let requests = context.store.state().get(RESTORES)?.separate;
         for (name, before) in requests {
             let is_ours = matches!(before.progress, RestoreProgress::Running { job } if self.0.contains_key(&job));
             if is_ours || !before.is_active(view.now) {

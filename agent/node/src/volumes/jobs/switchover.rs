@@ -105,7 +105,7 @@ impl Work {
                 continue;
             }
             in_sequence(|| self.label(OwnerLabel::Keep)).await?;
-            let (paused, _) = PAUSED.read_or_default(&self.context.store.state())?;
+            let paused = self.context.store.state().get(PAUSED)?;
             if paused.nodes.contains(id) {
                 engine.enforce_constraints(id).await?;
                 // The Swarm's loop may have seen the node active, and would take the new pause for an operator's.

@@ -48,11 +48,11 @@ pub(crate) async fn show(api: Api, request: Request) -> Outcome {
     let inputs = deploys.inputs(name).await?;
     let undone_jobs = deploys.jobs_to_repeat(name).await?;
     let state = api.store().state();
-    let (mut record, _) = PROJECTS.named(name).read_or_default(&state)?;
+    let mut record = state.get(PROJECTS.named(name))?;
     record
         .volumes
         .extend(own_volumes(name, present.services.values()));
-    let mut pinned = BTreeSet::from_iter(VOLUMES.read_or_default(&state)?.0.volumes.into_keys());
+    let mut pinned = BTreeSet::from_iter(state.get(VOLUMES)?.volumes.into_keys());
     if request.caller.is_deployer() {
         let mounted = BTreeSet::from_iter(present.services.values().flat_map(volumes));
         pinned
@@ -263,7 +263,7 @@ pub(crate) async fn discard_volumes(api: Api, request: Request) -> Outcome {
     deploys
         .change_host_directories(|known| drop(known.by_stack.remove(stack)))
         .await?;
-    let (record, _) = PROJECTS.named(stack).read_or_default(&store.state())?;
+    let record = store.state().get(PROJECTS.named(stack))?;
     let results = record.volumes.into_iter().map(|name| async move {
         let mut volume = DiscardedVolume {
             shared_with: other_declarer(&store.state(), stack, &name),
