@@ -103,7 +103,7 @@ pub enum ProviderError {
         at: String,
         why: String,
     },
-    #[error("{call}: {message}{}", .hint.map(|hint| format!(" ({hint})")).unwrap_or_default())]
+    #[error("{call}: {message}{}", .hint.map_or_default(|hint| format!(" ({hint})")))]
     Refused {
         call: &'static str,
         /// From the cloud, with its error code.

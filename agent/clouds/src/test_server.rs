@@ -1,6 +1,5 @@
 //! An HTTP server for tests that stands in for a cloud's API and records its requests.
 
-use std::convert::Infallible;
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
 
@@ -119,7 +118,7 @@ impl TestServer {
                     async move {
                         let request = read(request).await;
                         seen.lock().unwrap().push(request.clone());
-                        Ok::<_, Infallible>(response(answer(&request)))
+                        Ok::<_, !>(response(answer(&request)))
                     }
                 });
                 let tls = tls.clone();

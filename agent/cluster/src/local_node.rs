@@ -100,7 +100,7 @@ impl LocalNode {
 /// Returns the kernel's boot ID, which changes when the machine boots, but not when the agent restarts.
 pub fn boot_id() -> String {
     let id = std::fs::read_to_string("/proc/sys/kernel/random/boot_id");
-    id.map(|id| id.trim().to_owned()).unwrap_or_default()
+    id.map_or_default(|id| id.trim().to_owned())
 }
 
 /// The version in this node's member record. A debug build takes it from `SWARMER_TEST_VERSION`, if that is set.

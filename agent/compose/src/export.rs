@@ -147,7 +147,7 @@ fn image(spec: &Spec) -> String {
     let image = &spec.original_image();
     let given = string(&spec["Labels"][IMAGE_LABEL]);
     let named = ImageRef(image).without_digest();
-    let is_given = image == given || named.strip_suffix(":latest").unwrap_or(named) == given;
+    let is_given = image == given || named.trim_suffix(":latest") == given;
     if is_given {
         given.to_owned()
     } else {

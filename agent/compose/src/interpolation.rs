@@ -91,7 +91,7 @@ impl Expander<'_> {
                 return Err(self.invalid());
             } else {
                 self.filled.text.push('$');
-                after.strip_prefix('$').unwrap_or(after)
+                after.trim_prefix('$')
             };
             if !self.is_stack && self.filled.text.len() > MAX_BYTES {
                 return Err(Problem::TooMuch(

@@ -99,7 +99,7 @@ fn short(text: &str) -> Option<Vec<Port>> {
     if !PROTOCOLS.contains(&protocol.as_str()) {
         return None;
     }
-    let ports = ports.strip_prefix("0.0.0.0:").unwrap_or(ports);
+    let ports = ports.trim_prefix("0.0.0.0:");
     let (published, target) = match ports.split_once(':') {
         Some((published, target)) => (Some(range(published)?), range(target)?),
         None => (None, range(ports)?),

@@ -28,7 +28,7 @@ impl WireName {
 
     /// Reads a name in text form, with or without the last dot.
     pub(super) fn parse(text: &str) -> Option<Self> {
-        let text = text.strip_suffix('.').unwrap_or(text);
+        let text = text.trim_suffix('.');
         Self::of(text.split('.').map(str::as_bytes))
     }
 

@@ -202,7 +202,7 @@ impl Writer<'_, '_> {
         self.out.extend(edns.size.to_be_bytes());
         self.out
             .extend([code.high(), 0, u8::from(edns.dnssec_ok) << 7, 0]);
-        let option = edns.subnet.as_ref().map(subnet_option).unwrap_or_default();
+        let option = edns.subnet.as_ref().map_or_default(subnet_option);
         let length = u16::try_from(option.len()).unwrap_or(u16::MAX);
         self.out.extend(length.to_be_bytes());
         self.out.extend(option);

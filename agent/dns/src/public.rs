@@ -108,7 +108,7 @@ impl View {
             apex: zone.and_then(|zone| WireName::parse(&zone.name)),
             name_servers: names.filter_map(|name| WireName::parse(name)).collect(),
             addresses,
-            known: zone.map(PublicZone::addresses).unwrap_or_default(),
+            known: zone.map_or_default(PublicZone::addresses),
         }
     }
 

@@ -116,8 +116,7 @@ impl DnsCatalog<'_> {
         match subject {
             Subject::Service { name, tag } => self.healthy(name, tag.as_deref()),
             Subject::Query(name) => prepared_queries::resolve(self.state, name)
-                .map(|query| self.of_query(&query.service))
-                .unwrap_or_default(),
+                .map_or_default(|query| self.of_query(&query.service)),
             _ => Vec::new(),
         }
     }

@@ -1,7 +1,6 @@
 //! The builder for the table of endpoints, and the checks that every request passes before its handler: the method, the
 //! caller's access, the size of the body, and whether the request must be forwarded to a server.
 
-use std::convert::Infallible;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 
@@ -310,10 +309,10 @@ struct Inner {
 
 impl Service<HttpRequest> for Gate {
     type Response = Response;
-    type Error = Infallible;
-    type Future = Map<BoxFuture<'static, Response>, fn(Response) -> Result<Response, Infallible>>;
+    type Error = !;
+    type Future = Map<BoxFuture<'static, Response>, fn(Response) -> Result<Response, !>>;
 
-    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), Infallible>> {
+    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), !>> {
         Poll::Ready(Ok(()))
     }
 

@@ -188,7 +188,7 @@ impl Round for Prober<'_> {
         if !self.has_served || is_unsure || !self.save(zone.as_ref()) {
             return Ok(Next::OnTick);
         }
-        let addresses = zone.as_ref().map(PublicZone::addresses).unwrap_or_default();
+        let addresses = zone.as_ref().map_or_default(PublicZone::addresses);
         self.health
             .update(join_all(addresses.iter().copied().map(probe)).await);
         let members = state
@@ -199,14 +199,12 @@ impl Round for Prober<'_> {
         let local = self.listen(&addresses);
         let table = zone
             .as_ref()
-            .map(|_| zone_table(&(&local | &[node.address].into()), &insiders))
-            .unwrap_or_default();
+            .map_or_default(|_| zone_table(&(&local | &[node.address].into()), &insiders));
         // The firewall closes the port only a moment after the zone's removal.
         dns.set(
             zone.as_ref(),
             zone.as_ref()
-                .map(|zone| self.health.answers(zone))
-                .unwrap_or_default(),
+                .map_or_default(|zone| self.health.answers(zone)),
             (zone.is_some() || firewall.enabled).then_some(insiders),
         );
         if let Err(error) = self.table.ensure(&table).await {

@@ -98,7 +98,7 @@ impl DaemonJson {
 
     fn servers(&self) -> &[Value] {
         let servers = self.get("dns").and_then(Value::as_array);
-        servers.map(Vec::as_slice).unwrap_or_default()
+        servers.map_or_default(Vec::as_slice)
     }
 
     /// Whether the user has chosen a log driver or options for it.

@@ -136,11 +136,7 @@ impl Accepted {
     pub fn check(&self, risks: impl IntoIterator<Item = Risk>) -> Result<(), NotAccepted> {
         let risks = risks.into_iter();
         let risks: Vec<Risk> = risks.filter(|risk| !self.contains(&risk.code)).collect();
-        if risks.is_empty() {
-            Ok(())
-        } else {
-            Err(NotAccepted { risks })
-        }
+        risks.is_empty().ok_or(NotAccepted { risks })
     }
 }
 

@@ -1,7 +1,6 @@
 //! Serves one client connection: the TLS handshake, the settings of HTTP/1.1 and HTTP/2, the time limits, and the
 //! graceful shutdown.
 
-use std::convert::Infallible;
 use std::future::poll_fn;
 use std::net::IpAddr;
 use std::pin::{Pin, pin};
@@ -205,7 +204,7 @@ impl Client {
     fn handle(
         self: &Arc<Self>,
         request: Request<Incoming>,
-    ) -> impl Future<Output = Result<Response<TrackedBody<Body>>, Infallible>> + use<> {
+    ) -> impl Future<Output = Result<Response<TrackedBody<Body>>, !>> + use<> {
         let active = self.activity.begin_request(!request.body().is_end_stream());
         // The future is large. Boxed, it is not copied again, and an idle connection does not hold its memory.
         Box::pin(Arc::clone(self).respond(request, active))
@@ -215,7 +214,7 @@ impl Client {
         self: Arc<Self>,
         request: Request<Incoming>,
         active: ActiveRequest,
-    ) -> Result<Response<TrackedBody<Body>>, Infallible> {
+    ) -> Result<Response<TrackedBody<Body>>, !> {
         let is_head = request.method() == Method::HEAD;
         let is_grpc = headers::is_grpc(request.headers());
         let is_skippable = match request.body().size_hint().exact() {

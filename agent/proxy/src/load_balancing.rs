@@ -35,7 +35,7 @@ pub(crate) struct TaskId(u64);
 impl TaskId {
     /// The ID of a task that listens on several ports is the same for all of them.
     pub(crate) fn of(node: Option<NodeId>, address: SocketAddr) -> Self {
-        let node = node.map(|node| node.to_string()).unwrap_or_default();
+        let node = node.map_or_default(|node| node.to_string());
         // Only backends on the loopback interface share an IP address.
         if address.ip().is_loopback() {
             Self::hash_of(&format!("{node} {address}"))

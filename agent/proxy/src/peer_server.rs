@@ -4,7 +4,6 @@
 //! A tunnel can only reach the ports of tasks that belong to a site, even if the caller has a stolen certificate.
 
 use std::collections::BTreeMap;
-use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -43,7 +42,7 @@ const PING_INTERVAL: Duration = Duration::from_secs(5);
 /// The tunnels of a node that does not answer a ping within this time are closed.
 const PING_TIMEOUT: Duration = Duration::from_secs(10);
 
-type Reply = Response<BoxBody<Bytes, Infallible>>;
+type Reply = Response<BoxBody<Bytes, !>>;
 
 /// Serves one connection. Dropping the future closes the connection and all of its tunnels.
 pub(crate) async fn serve(shared: Arc<Shared>, own: Own, stream: TcpStream, place: Place) {
@@ -73,7 +72,7 @@ pub(crate) async fn serve(shared: Arc<Shared>, own: Own, stream: TcpStream, plac
     let for_requests = Arc::clone(&shared);
     let service = service_fn(move |request| {
         let shared = Arc::clone(&for_requests);
-        async move { Ok::<_, Infallible>(answer(&shared, caller, request).await) }
+        async move { Ok::<_, !>(answer(&shared, caller, request).await) }
     });
     let connection = http2::Builder::new(TokioExecutor::new())
         .timer(TokioTimer::new())

@@ -337,7 +337,7 @@ async fn receive_tasks(
     id: NodeId,
     address: SocketAddr,
     own: &Own,
-) -> Result<std::convert::Infallible, PeerError> {
+) -> Result<!, PeerError> {
     let (mut sender, _connection) = connect(id, address, own, true).await?;
     let response = send(&mut sender, Request::get(TASK_IDS)).await?;
     if response.status() != StatusCode::OK {

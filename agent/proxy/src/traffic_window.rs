@@ -133,7 +133,7 @@ impl TrafficWindow {
             redirects: self.samples.iter().map(Sample::redirects).sum(),
             errors,
             unanswered: failures - errors,
-            route: place.map(Place::to_string).unwrap_or_default(),
+            route: place.map_or_default(Place::to_string),
             failing_since: self.failing_since,
             check: self.check(),
             ..Traffic::default()

@@ -2,7 +2,6 @@
 
 mod requests;
 
-use std::convert::Infallible;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
@@ -64,7 +63,7 @@ pub struct Common {
     pub json: bool,
 }
 
-fn secret(text: &str) -> Result<Secret, Infallible> {
+fn secret(text: &str) -> Result<Secret, !> {
     Ok(Secret::new(text))
 }
 
@@ -81,7 +80,7 @@ impl Common {
         if self.http.is_none() && self.socket.is_none() && self.cluster.is_none() {
             // Where this agent is anyway, operators' requests go through its socket.
             let here = |at: &String| {
-                let at = at.strip_prefix("http://").unwrap_or(at);
+                let at = at.trim_prefix("http://");
                 [DEFAULT_HTTP, "localhost:8500"].contains(&at)
             };
             self.http = variable("CONSUL_HTTP_ADDR").filter(|at| !here(at));
@@ -300,7 +299,7 @@ impl<'c> Connect<'c> {
         match text.strip_prefix("https://") {
             Some(at) => self.https(at),
             None => {
-                let at = text.strip_prefix("http://").unwrap_or(text);
+                let at = text.trim_prefix("http://");
                 let at = host_and_port(at.trim_end_matches('/'), HTTP_PORT)?;
                 Ok(AgentClient::new(Target::Plain(at)))
             }

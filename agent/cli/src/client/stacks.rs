@@ -225,11 +225,9 @@ pub(crate) fn refuse(plan: &StackPlan, file: Option<&Path>) -> Result<(), Failur
         _ => problem.what.clone(),
     });
     let fails: Vec<String> = fails.collect();
-    if fails.is_empty() {
-        Ok(())
-    } else {
-        Err(Failure::new(fails.join("\n"), "Nothing was changed."))
-    }
+    fails
+        .is_empty()
+        .ok_or_else(|| Failure::new(fails.join("\n"), "Nothing was changed."))
 }
 
 /// Whether Docker has stopped or undone an update, by its own word for how that goes.
@@ -243,7 +241,7 @@ fn describe(plan: &StackPlan, stack: &str) -> String {
     let mut text = String::new();
     let mut kept = 0;
     for service in &plan.services {
-        let name = service.name.strip_prefix(stack).unwrap_or(&service.name);
+        let name = service.name.trim_prefix(stack);
         let name = name.trim_start_matches('_');
         let heading = match service.act {
             Act::Keep => {

@@ -52,11 +52,7 @@ pub(crate) fn problems(facts: &Facts, setup: &Setup) -> Vec<Problem> {
     if let Some(engine) = facts.engine() {
         problems.extend(running_engine(engine, setup));
     }
-    problems.extend(
-        restarted_engine(facts, setup)
-            .map(restart)
-            .unwrap_or_default(),
-    );
+    problems.extend(restarted_engine(facts, setup).map_or_default(restart));
     problems.extend(resolver(facts, setup));
     problems.extend(hosts_file(facts, setup));
     problems.extend(firewall(facts, setup));

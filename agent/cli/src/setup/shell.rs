@@ -213,13 +213,10 @@ async fn try_sudo(connection: &Connection, sudo: &str, password: &str) -> Result
         .await
         .map_err(|error| error.to_string())?;
     let errors = String::from_utf8_lossy(&result.stderr);
-    if result.status.success() {
-        Ok(())
-    } else {
-        Err(table::clean(
-            errors.trim().lines().last().unwrap_or("sudo failed"),
-        ))
-    }
+    result
+        .status
+        .success()
+        .ok_or_else(|| table::clean(errors.trim().lines().last().unwrap_or("sudo failed")))
 }
 
 /// A running script.
@@ -268,7 +265,7 @@ impl Process {
             .get(lines.len().saturating_sub(SHOWN_LINES)..)
             .unwrap_or_default()
             .join("\n");
-        Err(match shown.strip_prefix("swarmer: ").unwrap_or(&shown) {
+        Err(match shown.trim_prefix("swarmer: ") {
             "" => shell.failure(format!("a command ended unexpectedly ({status})"), ""),
             text => shell.failure(text, ""),
         })

@@ -254,7 +254,7 @@ pub(super) fn read_log(log: &File) -> String {
     let mut bytes = vec![0; LIMIT];
     let count = log.read_at(&mut bytes, length.saturating_sub(LIMIT as u64));
     bytes.truncate(count.unwrap_or(0));
-    String::from_utf8_lossy(&bytes).into_owned()
+    String::from_utf8_lossy_owned(bytes)
 }
 
 #[cfg(test)]

@@ -280,10 +280,7 @@ fn forget_login(status: &ClusterStatus) -> Result<(), Failure> {
         return Ok(());
     };
     let files = operator.files(&status.stack, &status.dc);
-    let servers = files
-        .cluster()
-        .map(|cluster| cluster.servers)
-        .unwrap_or_default();
+    let servers = files.cluster().map_or_default(|cluster| cluster.servers);
     let mut members = status
         .members
         .iter()

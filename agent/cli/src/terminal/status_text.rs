@@ -191,7 +191,7 @@ fn table(status: &ClusterStatus) -> Table {
             member.raft_role(),
             member.address.clone(),
             state,
-            member.lease_age.map(age).unwrap_or_default(),
+            member.lease_age.map_or_default(age),
             swarm.unwrap_or_default(),
             certificate(member.fact(facts::CERTIFICATE_EXPIRES), now),
             version(member),

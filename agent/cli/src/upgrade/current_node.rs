@@ -96,7 +96,7 @@ impl CurrentNode {
     }
 
     pub(super) fn exit_text(&self) -> String {
-        self.exit.map(|exit| exit.to_string()).unwrap_or_default()
+        self.exit.map_or_default(|exit| exit.to_string())
     }
 
     /// Records the current states, and returns how long both have lasted.
@@ -133,7 +133,7 @@ fn kill_tree(pid: u32) {
             let listed = std::process::Command::new("pgrep")
                 .args(["-P", &pid.to_string()])
                 .output();
-            listed.map(|listed| String::from_utf8_lossy(&listed.stdout).into_owned())
+            listed.map(|listed| String::from_utf8_lossy_owned(listed.stdout))
         });
     if let Some(pid) = Pid::from_raw(pid.cast_signed()) {
         // The process may have ended by itself.

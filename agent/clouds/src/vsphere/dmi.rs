@@ -38,7 +38,7 @@ pub(super) fn bios_uuids(tables: &Path) -> Result<Vec<String>, ProviderError> {
             Uuid::from_bytes(uuid.to_bytes_le()).to_string(),
         ]
     };
-    Ok(uuid.map(both).unwrap_or_default())
+    Ok(uuid.map_or_default(both))
 }
 
 /// `VMware-42 1c aa 5b 6f 60 3a d7-b1 7c 5d 0f 2e 16 9d c1`.

@@ -243,7 +243,7 @@ impl Reply {
                 .find(|n| n.tag_name().name() == "detail");
             let kind = detail.and_then(|detail| detail.first_element_child());
             let kind = kind.map(|kind| kind.tag_name().name());
-            let kind = kind.map(|kind| kind.strip_suffix("Fault").unwrap_or(kind));
+            let kind = kind.map(|kind| kind.trim_suffix("Fault"));
             kind.map(|kind| (kind.to_owned(), message))
         });
         match fault {

@@ -69,7 +69,7 @@ impl Delivery {
             None
         });
         let saved = saved.filter(|saved| saved.node == disk.node_id());
-        let saved = saved.map(|saved| saved.backlog).unwrap_or_default();
+        let saved = saved.map_or_default(|saved| saved.backlog);
         recorder.backlog.lock().clone_from(&saved);
         Self {
             recorder,

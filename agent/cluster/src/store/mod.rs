@@ -105,9 +105,7 @@ impl Store {
     }
 
     pub fn epoch(&self) -> Epoch {
-        self.recovery()
-            .map(|recovery| recovery.epoch)
-            .unwrap_or_default()
+        self.recovery().map_or_default(|recovery| recovery.epoch)
     }
 
     /// Whether this node has followed a recovery, and has not received the recovered state yet.

@@ -43,7 +43,7 @@ impl Writer<'_> {
             let own = known
                 .get(full)
                 .filter(|network| self.is_of_stack(&network["Labels"]));
-            let more = own.map(network).unwrap_or_default();
+            let more = own.map_or_default(network);
             let name = self.refer("networks", full, own.is_some(), more);
             let aliases = items(&one["Aliases"]).filter(|alias| *alias != self.name);
             let more = entries([

@@ -106,7 +106,7 @@ fn identity(key: &str, item: &Node) -> Option<String> {
             let name = text("target")
                 .or_else(|| text("source"))
                 .or_else(|| tree::scalar(item))?;
-            Some(name.strip_prefix(directory).unwrap_or(&name).to_owned())
+            Some(name.trim_prefix(directory).to_owned())
         }
         "ports" => {
             let short = tree::scalar(item).or_else(|| {

@@ -63,7 +63,7 @@ pub(super) fn file_name(path: &str) -> &str {
 
 /// The volume that replaces a bind-mounted directory, such as `shop_dir-data` for `./data`.
 pub fn directory_volume(stack: &str, key: &str) -> String {
-    let path = key.strip_prefix("./").unwrap_or(key);
+    let path = key.trim_prefix("./");
     format!("{stack}_dir-{}", unique_slug(path))
 }
 

@@ -28,7 +28,7 @@ pub enum Problem {
     /// The file is larger than any real configuration, or would be once its aliases are expanded.
     #[error("the file exceeds a limit: {0}")]
     TooMuch(&'static str),
-    #[error("unknown key{}, {hint}", .found.as_ref().map(|key| format!(" {key:?}")).unwrap_or_default())]
+    #[error("unknown key{}, {hint}", .found.as_ref().map_or_default(|key| format!(" {key:?}")))]
     UnknownKey {
         /// The unknown key, or `None` if it may be part of a secret.
         found: Option<String>,

@@ -225,7 +225,7 @@ fn quotable(key: &str) -> &str {
 /// Checks a host name (RFC 1123 section 2.1). The last label must contain a letter, so that a mistyped IP address is
 /// not accepted as a name.
 fn is_host_name(text: &str) -> bool {
-    let name = text.strip_suffix('.').unwrap_or(text);
+    let name = text.trim_suffix('.');
     let label_is_fine = |label: &str| {
         (1..=63).contains(&label.len())
             && !label.starts_with('-')

@@ -262,9 +262,8 @@ fn exception() -> Key<String> {
         .expected("a host, a domain like .example.com, or a network like 203.0.113.0/24")
         .and_then(String::new(), |entry, _| {
             // Go and curl match a domain's subdomains without a wildcard, and curl knows no wildcards.
-            let entry = entry.strip_prefix('*').unwrap_or(&entry).to_lowercase();
-            let is_valid = entry.parse::<IpNet>().is_ok()
-                || is_host(entry.strip_prefix('.').unwrap_or(&entry));
+            let entry = entry.trim_prefix('*').to_lowercase();
+            let is_valid = entry.parse::<IpNet>().is_ok() || is_host(entry.trim_prefix('.'));
             is_valid.then_some(entry)
         })
 }

@@ -99,13 +99,13 @@ impl Grant {
 
 /// Accepts the name of a stack, or a pattern.
 pub fn check_stack_name(text: &str) -> Result<(), String> {
-    let name = text.strip_suffix("-*").unwrap_or(text);
+    let name = text.trim_suffix("-*");
     let is_valid = text.len() <= MAX_STACK_NAME
         && name.starts_with(|c: char| c.is_ascii_alphanumeric())
         && name
             .chars()
             .all(|c| c.is_ascii_alphanumeric() || c == '-' || c == '_');
-    is_valid.then_some(()).ok_or_else(|| format!(
+    is_valid.ok_or_else(|| format!(
         "{text:?} is not a valid stack name: use up to {MAX_STACK_NAME} letters, digits, '-' and '_', and begin with a letter or digit. A pattern ends in -*"
     ))
 }

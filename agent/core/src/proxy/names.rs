@@ -67,7 +67,7 @@ fn punycode(host: &str) -> Option<String> {
 }
 
 fn invalid_because(host: &str) -> Option<&'static str> {
-    let name = host.strip_prefix("*.").unwrap_or(host);
+    let name = host.trim_prefix("*.");
     let label = |label: &str| {
         let is_valid = |c: char| c.is_ascii_alphanumeric() || c == '-' || c == '_';
         !label.is_empty()

@@ -67,7 +67,7 @@ impl Route {
     /// The path to request after a response, if that is a redirect within this route.
     pub fn follow(&self, status: u16, location: &str) -> Option<String> {
         let origin = format!("https://{}", self.host());
-        let path = location.strip_prefix(&origin).unwrap_or(location);
+        let path = location.trim_prefix(&origin);
         let path = path.split('#').next().unwrap_or(path);
         let is_plain = path.starts_with('/')
             && !path.starts_with("//")

@@ -41,7 +41,7 @@ pub fn first_index(index: u64) -> u64 {
 /// The epoch of the history that a server's state belongs to.
 pub fn epoch_of(state: &State) -> Epoch {
     let recovery = state.find(RECOVERY).ok().flatten();
-    recovery.map(|recovery| recovery.epoch).unwrap_or_default()
+    recovery.map_or_default(|recovery| recovery.epoch)
 }
 
 impl fmt::Display for Epoch {
@@ -101,9 +101,8 @@ impl Recovery {
         (time, id): (u64, u64),
     ) -> Self {
         let earlier = state.find(RECOVERY).ok().flatten();
-        let (mut former, isolated_from) = earlier
-            .map(|recovery| (recovery.former, recovery.isolated_from))
-            .unwrap_or_default();
+        let (mut former, isolated_from) =
+            earlier.map_or_default(|recovery| (recovery.former, recovery.isolated_from));
         let is_lost =
             |member: &Member| member.role == Role::Server && !kept.contains_key(&member.id);
         for lost in state.members().filter(|member| is_lost(member)) {

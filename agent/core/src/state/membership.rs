@@ -103,7 +103,7 @@ impl State {
             name: member.name.as_str().to_owned(),
             address: member.address.to_string(),
             tagged_addresses: tagged_addresses_of(member.address),
-            meta: before.map(|row| row.meta.clone()).unwrap_or_default(),
+            meta: before.map_or_default(|row| row.meta.clone()),
             owner: Some(member.id),
             create_index: 0,
             modify_index: 0,

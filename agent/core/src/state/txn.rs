@@ -184,7 +184,7 @@ impl State {
         if entry.session == id {
             return Ok(entry);
         }
-        let text = |id: Option<SessionId>| id.map(|id| id.to_string()).unwrap_or_default();
+        let text = |id: Option<SessionId>| id.map_or_default(|id| id.to_string());
         Err(format!(
             "failed session check for key {key:?}, current session {:?} != {:?}",
             text(entry.session),

@@ -1,7 +1,6 @@
 //! The shared state that all HTTP handlers use.
 
 use std::any::Any;
-use std::convert::Infallible;
 use std::sync::Arc;
 
 use axum::extract::FromRequestParts;
@@ -53,9 +52,9 @@ struct Shared {
 }
 
 impl FromRequestParts<Self> for Api {
-    type Rejection = Infallible;
+    type Rejection = !;
 
-    async fn from_request_parts(_: &mut request::Parts, api: &Self) -> Result<Self, Infallible> {
+    async fn from_request_parts(_: &mut request::Parts, api: &Self) -> Result<Self, !> {
         Ok(api.clone())
     }
 }
@@ -113,7 +112,7 @@ impl Api {
         unknown: fn(&Map<String, Value>) -> Vec<String>,
     ) {
         let keys = serde_json::from_slice(&request.body);
-        let keys = keys.map(|object| unknown(&object)).unwrap_or_default();
+        let keys = keys.map_or_default(|object| unknown(&object));
         if keys.is_empty() {
             return;
         }

@@ -66,7 +66,7 @@ pub(crate) fn parse_status(text: &str, wrong: &str) -> Result<Option<CheckStatus
 pub(crate) fn parse_definition(input: &Object) -> Result<CheckDefinition, Problem> {
     let span = |key: &str| -> Result<String, Problem> {
         let span = input.duration(key)?.filter(|span| !span.is_zero());
-        Ok(span.map(duration::format).unwrap_or_default())
+        Ok(span.map_or_default(duration::format))
     };
     Ok(CheckDefinition {
         http: input.text("HTTP")?,
@@ -130,9 +130,9 @@ impl CheckInput {
             status,
             notes: self.notes,
             output: String::new(),
-            service_id: service.map(|row| row.id.clone()).unwrap_or_default(),
-            service_name: service.map(|row| row.name.clone()).unwrap_or_default(),
-            service_tags: service.map(|row| row.tags.clone()).unwrap_or_default(),
+            service_id: service.map_or_default(|row| row.id.clone()),
+            service_name: service.map_or_default(|row| row.name.clone()),
+            service_tags: service.map_or_default(|row| row.tags.clone()),
             kind: self.kind.to_owned(),
             definition: self.definition,
             create_index: 0,

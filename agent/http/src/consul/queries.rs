@@ -162,7 +162,7 @@ fn view(query: &PreparedQuery) -> Value {
     json!({
         "ID": query.id,
         "Name": query.name,
-        "Session": query.session.map(|id| id.to_string()).unwrap_or_default(),
+        "Session": query.session.map_or_default(|id| id.to_string()),
         "Token": "",
         "Template": {
             "Type": if query.template.is_some() { TEMPLATE } else { "" },

@@ -13,8 +13,7 @@ pub(crate) fn leader_address(api: &Api, state: &State) -> String {
             Some(member) => Some(member.rpc()),
             None => (leader == api.node().id).then(|| api.node().rpc()),
         })
-        .map(|address| address.to_string())
-        .unwrap_or_default()
+        .map_or_default(|address| address.to_string())
 }
 
 pub async fn leader(api: Api, request: Request) -> Outcome {

@@ -1,7 +1,6 @@
 //! The listeners: plain HTTP, TLS and a unix socket. Each identifies its callers; [`Server`] answers
 //! all of them. They return boxed futures, so that they are compiled in this crate.
 
-use std::convert::Infallible;
 use std::future::{Future, ready};
 use std::io;
 use std::net::{IpAddr, Ipv4Addr};
@@ -354,7 +353,7 @@ async fn connection<S, C>(
             let caller = caller.await;
             let own = Some(memory.clone());
             let answer = server.answer(request.map(Body::new), caller, own).await;
-            Ok::<_, Infallible>(memory.hold(answer))
+            Ok::<_, !>(memory.hold(answer))
         }
     });
     let mut http = http1::Builder::new();

@@ -2,7 +2,6 @@
 //! confirms to the cloud that the machine may end.
 
 use std::collections::BTreeMap;
-use std::convert::Infallible;
 use std::time::Duration;
 
 use swarmer_clouds::TerminationSource;
@@ -86,7 +85,7 @@ pub(super) async fn leave(
     gone
 }
 
-async fn ask_for_time(source: &dyn TerminationSource) -> Infallible {
+async fn ask_for_time(source: &dyn TerminationSource) -> ! {
     loop {
         tokio::time::sleep(EXTEND).await;
         match source.extend_deadline().await {

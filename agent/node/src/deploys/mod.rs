@@ -222,7 +222,7 @@ impl Deploys {
         let verdict = Verdict {
             command: content.options.command,
             follows_removal: earlier.removed.is_some(),
-            answered: previous.map(|verdict| verdict.answered).unwrap_or_default(),
+            answered: previous.map_or_default(|verdict| verdict.answered),
             inputs: source.inputs,
             commit: source.commit,
             ..self.with_data_plan(verdict, content, plan, &earlier)?

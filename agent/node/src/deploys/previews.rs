@@ -94,11 +94,7 @@ impl Deploys {
             .protected_services()
             .map(|spec| format!("only an operator may remove service {}", spec.name()))
             .collect();
-        if refusals.is_empty() {
-            Ok(())
-        } else {
-            Err(DeployError::Refused(refusals))
-        }
+        refusals.is_empty().ok_or(DeployError::Refused(refusals))
     }
 
     /// Lets a removal overtake the `swarmer up` that has begun before it.

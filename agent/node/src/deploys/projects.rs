@@ -40,7 +40,7 @@ impl Deploys {
         let exists = !services.is_empty()
             || newest.is_some_and(|deploy| deploy.progress == Progress::Wanted);
         let verdict = newest.and_then(|newest| verdict_of(&self.store.state(), newest));
-        let command = exists.then(|| verdict.map(|verdict| verdict.command).unwrap_or_default());
+        let command = exists.then(|| verdict.map_or_default(|verdict| verdict.command));
         Ok(PresentStack { services, command })
     }
 

@@ -144,11 +144,7 @@ impl RuntimeLoop {
             return Err(Problem::of(Obstacle::ScriptUnusable)(cause));
         }
         let path = fs::read_to_string(CONTAINERD_PATH).map_err(Problem::of(Obstacle::OldEngine))?;
-        if finds_path_wrapper(&path) {
-            Ok(())
-        } else {
-            Err(Obstacle::OldEngine.into())
-        }
+        finds_path_wrapper(&path).ok_or_else(|| Obstacle::OldEngine.into())
     }
 
     /// Takes the runtime that 0.6.0 has installed from an engine that it could crash.

@@ -64,7 +64,7 @@ impl Nft {
             },
         })?;
         if output.status.success() {
-            return Ok(String::from_utf8_lossy(&output.stdout).into_owned());
+            return Ok(String::from_utf8_lossy_owned(output.stdout));
         }
         let message = String::from_utf8_lossy(&output.stderr);
         Err(NftError::Refused(message.trim().to_owned()))

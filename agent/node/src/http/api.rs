@@ -108,15 +108,11 @@ impl Api {
             return Ok(());
         };
         let spec = self.parts.manager()?.inspect_service_spec(name).await?;
-        if self.sees_stack(request, stack_of(&spec)) {
-            Ok(())
-        } else {
-            Err(Problem::Denied(format!(
+        self.sees_stack(request, stack_of(&spec)).ok_or_else(|| Problem::Denied(format!(
                 "Permission denied: this {} token is for {}, to which the service {name} does not belong",
                 grant.role(),
                 grant.describe_stacks()
             )))
-        }
     }
 
     /// A response with output of this stack. The gate masks the secrets of the present services for a restricted

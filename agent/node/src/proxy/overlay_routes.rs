@@ -79,7 +79,7 @@ async fn ip(arguments: &str) -> io::Result<String> {
         _ => failed(&format!("{error}: install iproute2")),
     })?;
     if output.status.success() {
-        Ok(String::from_utf8_lossy(&output.stdout).into_owned())
+        Ok(String::from_utf8_lossy_owned(output.stdout))
     } else {
         Err(failed(String::from_utf8_lossy(&output.stderr).trim()))
     }

@@ -193,7 +193,7 @@ pub fn inventory(state: &State, node: &LocalNode) -> Result<Inventory, RecordErr
         .as_ref()
         .is_some_and(|setting| setting.directory().is_some());
     let mut inventory = Inventory {
-        ca: setting.map(|setting| setting.ca).unwrap_or_default(),
+        ca: setting.map_or_default(|setting| setting.ca),
         wanted: wanted(&active).into_iter().map(str::to_owned).collect(),
         certificates: in_service
             .map(|(name, (certificate, _))| (name, certificate))

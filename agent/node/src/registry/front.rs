@@ -133,7 +133,7 @@ impl Front {
                 if let Some(recording) = recording {
                     recording.finish(answer.status().as_u16());
                 }
-                Ok::<_, std::convert::Infallible>(answer)
+                Ok::<_, !>(answer)
             }
         });
         let connection = hyper::server::conn::http1::Builder::new()

@@ -251,7 +251,7 @@ impl Peers {
             _ => io::ErrorKind::Other,
         };
         let text = answer.into_body().collect().await;
-        let text = text.map(|text| text.to_bytes()).unwrap_or_default();
+        let text = text.map_or_default(|text| text.to_bytes());
         Err(io::Error::new(kind, said(&text)))
     }
 

@@ -47,7 +47,7 @@ impl NewKeys {
         cluster: &ClusterInfo,
         old: &State,
     ) -> Result<Self> {
-        let replaced = old.ca().map(|ca| ca.cert_pem.clone()).unwrap_or_default();
+        let replaced = old.ca().map_or_default(|ca| ca.cert_pem.clone());
         let saved = Self::load(data_dir)?.filter(|saved| {
             saved.replaced == replaced && given.is_none_or(|given| given == saved.token)
         });

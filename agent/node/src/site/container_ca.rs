@@ -39,9 +39,9 @@ pub(crate) fn write(certificates: &[String]) -> io::Result<()> {
             .arg(&hashed)
             .output()?;
         if !output.status.success() {
-            return Err(io::Error::other(
-                String::from_utf8_lossy(&output.stderr).into_owned(),
-            ));
+            return Err(io::Error::other(String::from_utf8_lossy_owned(
+                output.stderr,
+            )));
         }
     }
     // This file comes last, so that an interrupted change is repeated.

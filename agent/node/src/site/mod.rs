@@ -85,9 +85,7 @@ pub(crate) fn report(info: Option<&Value>) -> SiteReport {
             "" => String::new(),
             address => checksum(address, 8),
         }),
-        missing_in_engine: info
-            .map(|info| missing_in_engine(&site, info))
-            .unwrap_or_default(),
+        missing_in_engine: info.map_or_default(|info| missing_in_engine(&site, info)),
         error: String::new(),
     }
 }

@@ -343,7 +343,7 @@ impl SwarmLoop {
             voters: &voters.unwrap_or_default(),
             copy: newest.as_ref().filter(|copy| has(copy)),
             unchanged: unchanged.unwrap_or_default(),
-            unlisted: self.unlisted_since.map(since).unwrap_or_default(),
+            unlisted: self.unlisted_since.map_or_default(since),
             stopping: self.stopping_since.map(|(_, then)| since(then)),
             leaving: self.leaving_since.map(since),
             awaits_containers: self.report.awaits_containers() == Some(true),

@@ -99,13 +99,13 @@ impl Report {
     /// `swarm`: what this node's engine says, if it leads the Swarm.
     pub(super) fn services(&self, swarm: Option<&SwarmView>, state: &State) {
         self.node.set(facts::SWARM_LEADS, swarm.is_some());
-        let lacking = swarm.map(|swarm| &swarm.lacking[..]).unwrap_or_default();
+        let lacking = swarm.map_or_default(|swarm| &swarm.lacking[..]);
         let lacking: Vec<String> = lacking
             .iter()
             .map(|(name, running, wanted)| format!("{name}={running}/{wanted}"))
             .collect();
         self.node.set(facts::SWARM_LACKS, lacking);
-        let single = swarm.map(|swarm| &swarm.single[..]).unwrap_or_default();
+        let single = swarm.map_or_default(|swarm| &swarm.single[..]);
         let single = single.iter().map(|(name, nodes)| format!("{name}={nodes}"));
         self.node.set(facts::SWARM_SINGLE, Vec::from_iter(single));
         let host_data = swarm.map(|swarm| {

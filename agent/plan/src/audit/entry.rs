@@ -92,7 +92,7 @@ impl Actor {
     pub fn new(role: impl Into<ActorRole>, token: Option<TokenId>) -> Self {
         Self {
             role: role.into(),
-            token: token.map(|id| id.to_string()).unwrap_or_default(),
+            token: token.map_or_default(|id| id.to_string()),
             name: String::new(),
             stack: String::new(),
         }
@@ -147,7 +147,7 @@ impl Entry {
 
     /// Whether the sender, the client's address, the node or the request contains `text`, in any case.
     pub fn mentions(&self, text: &str) -> bool {
-        let from = self.from.map(|from| from.to_string()).unwrap_or_default();
+        let from = self.from.map_or_default(|from| from.to_string());
         let line = format!("{} {from} {} {}", self.by, self.node, self.request());
         line.to_lowercase().contains(&text.to_lowercase())
     }

@@ -107,7 +107,7 @@ impl OwnImages {
         seen: &Observation<'_>,
     ) -> Option<OwnImage> {
         let built = |name: &String| {
-            let name = name.strip_suffix(CHANGED_SUFFIX).unwrap_or(name);
+            let name = name.trim_suffix(CHANGED_SUFFIX);
             let builds = seen.builds.0.iter().filter(|build| build.image == name);
             builds.map(|build| build.ended).max()
         };

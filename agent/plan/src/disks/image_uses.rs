@@ -69,9 +69,7 @@ pub(super) fn key(image: &str) -> String {
         return digest.to_owned();
     }
     let prefixes = ["index.docker.io/", "docker.io/", "library/"].into_iter();
-    let name = prefixes.fold(image.repository(), |name, prefix| {
-        name.strip_prefix(prefix).unwrap_or(name)
-    });
+    let name = prefixes.fold(image.repository(), |name, prefix| name.trim_prefix(prefix));
     format!("{name}:{}", image.tag().unwrap_or("latest"))
 }
 

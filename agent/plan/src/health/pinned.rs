@@ -71,7 +71,7 @@ fn unusable(status: &ClusterStatus, volume: &Summary, subject: &str) -> Option<F
     let waits = volume.blocked.as_ref();
     let waits = waits.filter(|why| why.starts_with(AWAITS_RESTORE));
     if member.is_none() && (waits.is_some() || volume.doing == Some(VolumeJobKind::Restore)) {
-        let why = waits.map(|why| format!("{why}.")).unwrap_or_default();
+        let why = waits.map_or_default(|why| format!("{why}."));
         let finding = Finding::fails(
             codes::VOLUME_AWAITS_RESTORE,
             subject,

@@ -157,7 +157,7 @@ mod tests {
         ];
         for (round_trips, fsyncs, has_leader, multiplier, wanted) in rows {
             let slow = measured(round_trips, fsyncs, has_leader).slow_servers(multiplier);
-            let found = slow.as_ref().map(figures).unwrap_or_default();
+            let found = slow.as_ref().map_or_default(figures);
             assert_eq!(found, wanted, "{round_trips:?} {fsyncs:?}");
         }
     }

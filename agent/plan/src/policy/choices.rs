@@ -53,11 +53,7 @@ impl Policy<'_> {
             Some(format!("service {service} {why}"))
         });
         let refusals: Vec<String> = refusals.collect();
-        if refusals.is_empty() {
-            Ok(())
-        } else {
-            Err(refusals)
-        }
+        refusals.is_empty().ok_or(refusals)
     }
 }
 

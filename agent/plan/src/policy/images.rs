@@ -88,9 +88,9 @@ pub(super) fn is_below(stack: &str, image: &str) -> bool {
 
 /// The image with its tag, as Docker shortens it. An image that has only a digest keeps that.
 pub fn without_digest(image: &str) -> String {
-    let image = HUB.iter().fold(image, |name, prefix| {
-        name.strip_prefix(prefix).unwrap_or(name)
-    });
+    let image = HUB
+        .iter()
+        .fold(image, |name, prefix| name.trim_prefix(prefix));
     let image = ImageRef(image);
     if image.tag().is_none() && image.digest().is_none_or(str::is_empty) {
         format!("{}:latest", image.repository())

@@ -55,7 +55,7 @@ impl Policy<'_> {
         }
         let protected = self.protected_in(stack);
         for (name, spec) in &stack.services {
-            let known = before.get(name).map(uses).unwrap_or_default();
+            let known = before.get(name).map_or_default(uses);
             let added = &uses(spec) - &known;
             let problem = added.iter().find_map(|used| self.problem(name, used));
             if let Some(why) = problem

@@ -164,7 +164,7 @@ pub(super) fn auth_endpoint(text: &str) -> Result<AuthEndpoint, String> {
     if text.starts_with("https://") {
         return Err("the value must name a Swarm service, not a URL. If that service speaks TLS, give it the label swarmer.protocol: https".to_owned());
     }
-    let text = text.strip_prefix("http://").unwrap_or(text);
+    let text = text.trim_prefix("http://");
     let (authority, path) = text.split_at(text.find('/').unwrap_or(text.len()));
     let (service, number) = match authority.split_once(':') {
         Some((service, number)) => (service, Some(port(number)?)),

@@ -24,7 +24,7 @@ pub enum WrongEpoch {
 
 /// Whether a node whose newest known recovery is `known` accepts a connection.
 pub fn admit(known: Option<&Recovery>, caller: Caller) -> Result<(), WrongEpoch> {
-    let own = known.map(|known| known.epoch).unwrap_or_default();
+    let own = known.map_or_default(|known| known.epoch);
     if caller.epoch.is_some_and(|epoch| epoch > own) {
         return Err(WrongEpoch::Newer);
     }

@@ -36,8 +36,7 @@ impl Server {
     fn epoch(&self) -> Epoch {
         self.known
             .as_ref()
-            .map(|recovery| recovery.epoch)
-            .unwrap_or_default()
+            .map_or_default(|recovery| recovery.epoch)
     }
 
     fn has_removed(&self, node: NodeId) -> bool {

@@ -18,7 +18,7 @@ const LATER_DEPLOYS: usize = 10;
 const TAGS_PER_IMAGE: usize = 20;
 
 pub fn is_build_tag(tag: &str) -> bool {
-    let hash = tag.strip_suffix(CHANGED_SUFFIX).unwrap_or(tag);
+    let hash = tag.trim_suffix(CHANGED_SUFFIX);
     hash.len() == BUILD_TAG_LENGTH && hash.bytes().all(|byte| byte.is_ascii_hexdigit())
 }
 

@@ -92,7 +92,7 @@ impl UsedPorts<'_> {
             |manager| manager.ip().to_string(),
         );
         let agent = self.agents.iter().find(|(known, _)| *known == address);
-        let ports = agent.map(|(_, ports)| *ports).unwrap_or_default();
+        let ports = agent.map_or_default(|(_, ports)| *ports);
         let data_port = ClusterView(self.swarm).data_port().filter(|port| *port > 0);
         let data_port = data_port.and_then(|port| u16::try_from(port).ok());
         let data_port = data_port.unwrap_or(DEFAULT_DATA_PORT);

@@ -253,7 +253,7 @@ pub fn service_changes(name: &str, present: Option<&Spec>, wanted: &Spec) -> Ser
     if present.is_some_and(has_lost_start_interval) {
         new.retain(|key, _| *key != ["healthcheck", "start_interval"]);
     }
-    let old = present.map(facts).unwrap_or_default();
+    let old = present.map_or_default(facts);
     let mut changes = Vec::new();
     for key in old.keys().chain(new.keys()).collect::<BTreeSet<_>>() {
         let old = old.get(key);

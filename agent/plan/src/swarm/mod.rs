@@ -283,8 +283,7 @@ fn stay(view: &SwarmInput<'_>) -> Plan {
     }
     steps.extend(
         view.swarm
-            .map(|swarm| leader_plan::steps(view, swarm))
-            .unwrap_or_default(),
+            .map_or_default(|swarm| leader_plan::steps(view, swarm)),
     );
     let status = match (view.role, view.engine.manager) {
         (_, true) => Status::Manager,

@@ -59,7 +59,7 @@ impl Summary {
         let mut doing = asked.into_iter().chain(volume.job.map(|(kind, _)| kind));
         Self {
             name: name.to_owned(),
-            owner: owner.map(|owner| owner.name.clone()).unwrap_or_default(),
+            owner: owner.map_or_default(|owner| owner.name.clone()),
             node: owner.map(|owner| owner.node),
             since: volume.since,
             services: volume.services.clone(),

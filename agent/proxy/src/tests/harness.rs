@@ -38,7 +38,7 @@ pub(super) const OK: &str = "HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok";
 /// The name in the TLS handshake of all test clients. Requests may name any host.
 const SERVER_NAME: &str = "proxy.test";
 
-pub(super) type TestBody = UnsyncBoxBody<Bytes, std::convert::Infallible>;
+pub(super) type TestBody = UnsyncBoxBody<Bytes, !>;
 
 /// A site whose ID, name and host name are `host`.
 pub(super) fn site(host: &str) -> Site {

@@ -1,6 +1,5 @@
 //! Tasks that speak h2c or HTTPS.
 
-use std::convert::Infallible;
 use std::net::SocketAddr;
 
 use bytes::Bytes;
@@ -65,8 +64,7 @@ async fn a_call_streams_in_both_directions_with_trailers() {
     for (protocol, scheme) in [(H2c, "http"), (Https, "https")] {
         let proxy = proxy_for(protocol, echo(protocol).await).await;
         for proxy in [&proxy.behind_another_node().await, &proxy] {
-            let (sender, mut frames) =
-                tokio::sync::mpsc::unbounded_channel::<Result<_, Infallible>>();
+            let (sender, mut frames) = tokio::sync::mpsc::unbounded_channel::<Result<_, !>>();
             let frames = futures_util::stream::poll_fn(move |context| frames.poll_recv(context));
             let call =
                 Request::post("https://a.test/a.B/C").header("content-type", "application/grpc");

@@ -14,7 +14,7 @@ pub enum DiskError {
     },
     #[error(
         "the data directory {} is in use by another swarmer process{}: stop that process, or set a different data_dir",
-        path.display(), holder.map(|pid| format!(" (pid {pid})")).unwrap_or_default()
+        path.display(), holder.map_or_default(|pid| format!(" (pid {pid})"))
     )]
     InUse {
         path: PathBuf,

@@ -95,7 +95,7 @@ impl PeerIdentity {
         node: NodeId,
         token: Option<TokenId>,
     ) -> String {
-        let token = token.map(|token| format!("/{token}")).unwrap_or_default();
+        let token = token.map_or_default(|token| format!("/{token}"));
         format!("{SCHEME}{cluster}/{role}/{node}{token}")
     }
 }

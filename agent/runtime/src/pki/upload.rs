@@ -145,7 +145,7 @@ pub fn verify(chain: &str, roots: &RootCertStore, now: SystemTime) -> Result<(),
         Ok(()) => Ok(()),
         Err(rustls::Error::InvalidCertificate(CertificateError::UnknownIssuer)) => {
             let last = sections(chain).last().and_then(|(_, pem)| names(&pem));
-            let issuer = last.map(|names| names.issuer).unwrap_or_default();
+            let issuer = last.map_or_default(|names| names.issuer);
             Err(format!(
                 "the chain ends at the unknown issuer \"{issuer}\". Add the missing intermediate certificate to the file, or a new root to the site settings"
             ))

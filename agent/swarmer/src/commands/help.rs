@@ -241,7 +241,7 @@ pub(super) fn lay_out(mut root: Command, is_short: bool) -> Command {
             let _ = writeln!(groups, "{header}{title}:{header:#}");
             for name in names.split(' ') {
                 let about = root.find_subcommand(name).and_then(Command::get_about);
-                let about = about.map(ToString::to_string).unwrap_or_default();
+                let about = about.map_or_default(ToString::to_string);
                 let _ = writeln!(groups, "  {literal}{name:<13}{literal:#}{about}");
             }
             groups.push('\n');

@@ -49,11 +49,9 @@ async fn put(node: &Node, service: Value) -> Result<(), DemoError> {
     let request = Request::json("PUT", "/v1/agent/service/register", &service);
     let answer = client.send(request).await.map_err(std::io::Error::other);
     let answer = answer.and_then(|answer| {
-        if answer.is_success() {
-            Ok(())
-        } else {
-            Err(std::io::Error::other(answer.text()))
-        }
+        answer
+            .is_success()
+            .ok_or_else(|| std::io::Error::other(answer.text()))
     });
     answer.map_err(|error| DemoError::io("register a service with", &node.name, error))
 }

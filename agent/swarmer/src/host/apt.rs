@@ -117,7 +117,7 @@ fn failure(what: &str, outcome: &Outcome, update_error: &str) -> Failure {
 pub(super) fn purge(package: &str) -> Result<(), Failure> {
     // Unlike apt, dpkg does not remove the packages that depend on this one.
     let outcome = patiently("dpkg", &["--purge", package]);
-    outcome.is_success.then_some(()).ok_or_else(|| {
+    outcome.is_success.ok_or_else(|| {
         Failure::new(
             format!("dpkg could not remove {package}: {}", cause(&outcome.text)),
             "Fix the cause on that host, and run this command again.",

@@ -74,7 +74,7 @@ pub(crate) fn main(arguments: &Arguments) -> ExitCode {
 /// Docker's data directory. `None`: the agent has not asked for this service.
 fn docker_root(data_dir: &Path) -> Result<Option<PathBuf>> {
     let text = disk::read(&data_dir.join(WANTED))?;
-    Ok(text.map(|text| String::from_utf8_lossy(&text).into_owned().into()))
+    Ok(text.map(|text| String::from_utf8_lossy_owned(text).into()))
 }
 
 async fn stop(data_dir: &Path) -> Result {

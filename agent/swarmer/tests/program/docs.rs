@@ -116,7 +116,7 @@ fn searchable_code(source: &str) -> String {
     let lines = code.lines().map(str::trim_start);
     let code: String = lines
         .filter(|line| !line.starts_with("//"))
-        .map(|line| line.strip_suffix('\\').unwrap_or(line))
+        .map(|line| line.trim_suffix('\\'))
         .collect();
     // A finding's subject and problem are two arguments, which are printed as one sentence.
     code.replace("format!(", "")

@@ -67,14 +67,10 @@ pub(super) async fn run(
             text("Error")
         )
     });
-    if failed.is_empty() {
-        Ok(())
-    } else {
-        Err(Failure::new(
+    failed.is_empty().ok_or_else(|| Failure::new(
             reasons.collect::<Vec<_>>().join("\n"),
             "Fix the cause before you retry, because CAs limit failed attempts. `swarmer certificate ls` shows the next automatic attempt.",
         ))
-    }
 }
 
 /// Returns the host names for which an order is now due.

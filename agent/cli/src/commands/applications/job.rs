@@ -283,7 +283,7 @@ fn print_output(found: &RunOutput, as_json: bool) -> Result<(), Failure> {
     if found.is_cut {
         output::note("Only the end of the output is shown.");
     }
-    match found.text.strip_suffix('\n').unwrap_or(&found.text) {
+    match found.text.trim_suffix('\n') {
         "" => Ok(()),
         text => output::line(text),
     }

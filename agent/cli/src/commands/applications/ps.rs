@@ -212,7 +212,7 @@ fn task_table(tasks: &[TaskOverview], now: u64) -> Table {
             state.to_owned(),
             age(now.saturating_sub(task.since)),
             cpu.unwrap_or_default(),
-            task.usage.memory_bytes.map(size).unwrap_or_default(),
+            task.usage.memory_bytes.map_or_default(size),
             ImageRef(&task.image).short().to_owned(),
             task.error.clone().unwrap_or_default(),
         ]);

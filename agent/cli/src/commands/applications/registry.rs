@@ -189,8 +189,7 @@ async fn repositories(connect: &Connect<'_>) -> Result<(), Failure> {
         table.row([
             images
                 .first()
-                .map(|image| image.repository.clone())
-                .unwrap_or_default(),
+                .map_or_default(|image| image.repository.clone()),
             tags.to_string(),
             size(largest.unwrap_or_default()),
             since(last.unwrap_or_default()),
@@ -389,10 +388,9 @@ fn show_policy(rules: &[Retention], connect: &Connect<'_>) -> Result<(), Failure
     for rule in rules {
         table.row([
             rule.repository.clone(),
-            rule.keep.map(|keep| keep.to_string()).unwrap_or_default(),
+            rule.keep.map_or_default(|keep| keep.to_string()),
             rule.older_than
-                .map(|age| duration::age(age * 1000))
-                .unwrap_or_default(),
+                .map_or_default(|age| duration::age(age * 1000)),
         ]);
     }
     output::raw(table.render().as_bytes())

@@ -195,7 +195,7 @@ async fn list(connect: &Connect<'_>) -> Result<(), Failure> {
     let mut table = Table::new(&["STACK", "SERVICES", "DEPLOY", "WHEN (UTC)", "BY", "STATE"]);
     for (name, stack) in stacks {
         let newest = stack.newest.as_ref();
-        let of = |what: fn(&DeploySummary) -> String| newest.map(what).unwrap_or_default();
+        let of = |what: fn(&DeploySummary) -> String| newest.map_or_default(what);
         table.row([
             name,
             stack.services.to_string(),
@@ -256,18 +256,14 @@ async fn history(name: &str, connect: &Connect<'_>) -> Result<(), Failure> {
             .collect();
         table.row([
             deploy.number.to_string(),
-            deploy
-                .report
-                .commit
-                .map(|commit| {
-                    clean(&format!(
-                        "{:.7}{} {:.40}",
-                        commit.id,
-                        if commit.is_modified { "+" } else { "" },
-                        commit.message
-                    ))
-                })
-                .unwrap_or_default(),
+            deploy.report.commit.map_or_default(|commit| {
+                clean(&format!(
+                    "{:.7}{} {:.40}",
+                    commit.id,
+                    if commit.is_modified { "+" } else { "" },
+                    commit.message
+                ))
+            }),
             clock::utc(deploy.time),
             deploy.by,
             state,

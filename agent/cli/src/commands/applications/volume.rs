@@ -420,7 +420,7 @@ fn volumes(all: &[Summary]) -> String {
         table.row([
             volume.name.clone(),
             volume.owner.clone(),
-            volume.bytes.map(size).unwrap_or_default(),
+            volume.bytes.map_or_default(size),
             volume
                 .newest
                 .as_ref()

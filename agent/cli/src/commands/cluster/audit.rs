@@ -67,7 +67,7 @@ fn render(entries: &[Entry]) -> String {
         table.row([
             clock::utc(entry.last),
             entry.by.to_string(),
-            entry.from.map(|from| from.to_string()).unwrap_or_default(),
+            entry.from.map_or_default(|from| from.to_string()),
             entry.node.clone(),
             result(entry.status),
             entry.request() + &repeated,

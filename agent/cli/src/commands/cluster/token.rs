@@ -196,7 +196,7 @@ async fn list(connect: &Connect<'_>) -> Result<(), Failure> {
         };
         let role = row.role.to_string();
         let state = state.to_owned();
-        let created = row.created_at.map(clock::utc).unwrap_or_default();
+        let created = row.created_at.map_or_default(clock::utc);
         let description = match row.role {
             _ if !row.is_founding() => row.description,
             TokenRole::Join(Role::Server) => "founding token".to_owned(),

@@ -102,7 +102,7 @@ fn path(arguments: &Arguments) -> String {
         Kind::Service => {
             let name = escape_path(&text(&arguments.service));
             let tag = arguments.tag.as_deref().map(escape);
-            let tag = tag.map(|tag| format!("&tag={tag}")).unwrap_or_default();
+            let tag = tag.map_or_default(|tag| format!("&tag={tag}"));
             let passing = if arguments.passingonly {
                 "&passing"
             } else {

@@ -65,9 +65,7 @@ fn check_look_up_tables(catalog: &Catalog) {
                 check.service_id.is_empty(),
                 "an orphan: {check:?}"
             );
-            let (name, tags) = service
-                .map(|row| (row.name.clone(), row.tags.clone()))
-                .unwrap_or_default();
+            let (name, tags) = service.map_or_default(|row| (row.name.clone(), row.tags.clone()));
             assert_eq!((&check.service_name, &check.service_tags), (&name, &tags));
         }
     }

@@ -9,7 +9,6 @@ mod port_forward;
 #[cfg(test)]
 mod tests;
 
-use std::convert::Infallible;
 use std::io;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
@@ -224,7 +223,7 @@ async fn answer(client: impl AsyncRead + AsyncWrite + Unpin, status: StatusCode,
         *answer.status_mut() = status;
         let json = HeaderValue::from_static("application/json");
         answer.headers_mut().insert(CONTENT_TYPE, json);
-        std::future::ready(Ok::<_, Infallible>(answer))
+        std::future::ready(Ok::<_, !>(answer))
     });
     let served = hyper::server::conn::http1::Builder::new()
         .timer(TokioTimer::new())

@@ -285,8 +285,7 @@ fn view(api: &Api, state: &State, report: &StatusReport, problem: Option<String>
             .find(IN_PLACE)
             .ok()
             .flatten()
-            .map(|upgrade| upgrade.left_drained())
-            .unwrap_or_default(),
+            .map_or_default(|upgrade| upgrade.left_drained()),
         cancelled_leaves: cancelled_leaves(state),
         rolled_back: rolled_back
             .into_iter()
@@ -336,7 +335,7 @@ fn member_view(
         restarting: lease.is_some_and(|lease| lease.restarting),
         since: u64::try_from(since.as_millis()).unwrap_or(u64::MAX),
         services: state.catalog().services_of(name).count(),
-        report: lease.map(|lease| lease.report.clone()).unwrap_or_default(),
+        report: lease.map_or_default(|lease| lease.report.clone()),
     }
 }
 

@@ -43,9 +43,7 @@ pub(crate) async fn show(api: Api) -> Outcome {
         encryption: encryption.enabled,
         firewall: firewall.is_some(),
         firewall_declined: configured.is_some_and(|firewall| firewall.is_declined),
-        allow: firewall
-            .map(|firewall| firewall.allow.clone())
-            .unwrap_or_default(),
+        allow: firewall.map_or_default(|firewall| firewall.allow.clone()),
         data_port: swarm.data_port,
         swarm_nodes: swarm.nodes,
     };

@@ -26,7 +26,7 @@ pub(crate) async fn list(api: Api, request: Request) -> Outcome {
         "tasks" => {
             let filters = request.query.get("filters").unwrap_or_default();
             let filters = serde_json::from_str::<TaskFilters>(filters).ok();
-            let names = filters.map(|filters| filters.service).unwrap_or_default();
+            let names = filters.map_or_default(|filters| filters.service);
             let mut tasks = Vec::new();
             for name in &names {
                 api.check_service(&request, name).await?;

@@ -1,7 +1,5 @@
 //! What operators, and the unit of the Docker Engine, ask of one agent: its log, and the engine's stop.
 
-use std::convert::Infallible;
-
 use axum::body::Body;
 use axum::response::{IntoResponse as _, Response};
 use futures_util::StreamExt as _;
@@ -78,7 +76,7 @@ pub(crate) async fn monitor(request: Request) -> Result<Response, Problem> {
     };
     let lines = log_lines::follow(wanted, log::follow());
     let mut answer = Reply::text(200, "").into_response();
-    *answer.body_mut() = Body::from_stream(lines.map(Ok::<_, Infallible>));
+    *answer.body_mut() = Body::from_stream(lines.map(Ok::<_, !>));
     Ok(answer)
 }
 

@@ -1,7 +1,6 @@
 //! A small ACME CA on loopback that can fail in the ways of Let's Encrypt. It has one order at a time, checks no
 //! signatures, and validates no challenges.
 
-use std::convert::Infallible;
 use std::sync::Arc;
 
 use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine as _};
@@ -126,7 +125,7 @@ fn decode(value: &Value) -> Vec<u8> {
 async fn handle(
     state: Arc<Mutex<CaState>>,
     request: Request<Incoming>,
-) -> Result<Response<Full<Bytes>>, Infallible> {
+) -> Result<Response<Full<Bytes>>, !> {
     let path = request.uri().path().to_owned();
     let body = request.into_body().collect().await.unwrap().to_bytes();
     let signed: Value = serde_json::from_slice(&body).unwrap_or_default();

@@ -79,11 +79,7 @@ pub(super) struct MemoryLeader {
 
 impl MemoryLeader {
     fn alive(&self) -> Result<(), StoreError> {
-        if self.up.load(Ordering::SeqCst) {
-            Ok(())
-        } else {
-            Err(StoreError::NoLeader)
-        }
+        self.up.load(Ordering::SeqCst).ok_or(StoreError::NoLeader)
     }
 
     pub(super) fn apply(&self, op: Op) -> (Reply, u64) {

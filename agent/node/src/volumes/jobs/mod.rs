@@ -157,7 +157,6 @@ impl Work {
         self.volumes
             .keys()
             .all(is_ours)
-            .then_some(())
             .ok_or(VolumeError::Replaced)
     }
 

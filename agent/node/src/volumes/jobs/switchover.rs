@@ -46,10 +46,7 @@ impl Work {
             self.check_users(&mut owner).await?;
             owners.push(owner);
         }
-        let old = owners
-            .first()
-            .map(|owner| owner.name.clone())
-            .unwrap_or_default();
+        let old = owners.first().map_or_default(|owner| owner.name.clone());
         let running = self.running_services().await?;
         let previous = self.volumes.clone();
         let stopped = clock::now();

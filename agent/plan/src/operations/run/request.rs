@@ -67,9 +67,7 @@ pub fn validate(stack: &Stack, name: &str) -> Result<(), String> {
         && stack.services.iter().all(is_valid)
         && stack.networks.values().all(Value::is_object)
         && files.all(|(key, file)| file.spec.is_object() && is_own_file(key, name));
-    is_run
-        .then_some(())
-        .ok_or_else(|| format!("the request does not describe the run {name}"))
+    is_run.ok_or_else(|| format!("the request does not describe the run {name}"))
 }
 
 /// A run's name may be as long as Docker allows, so the names of its files have only its ID.

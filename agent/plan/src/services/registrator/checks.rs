@@ -146,14 +146,14 @@ fn finish(draft: Draft, subject: &Subject<'_>, warnings: &mut Warnings<'_>) -> L
     }
     if matches!(probe, Probe::Http(_) | Probe::Tcp { .. }) {
         let given = read("check_timeout").filter(|timeout| !timeout.is_zero());
-        definition.timeout = given.map(duration::format).unwrap_or_default();
+        definition.timeout = given.map_or_default(duration::format);
         spec.timeout = given.unwrap_or(TIMEOUT);
     } else {
         spec.timeout = COMMAND_TIMEOUT;
     }
     let after = read("check_deregister_after").filter(|after| !after.is_zero());
     spec.deregister_after = after.map(|after| after.max(DEREGISTER_MIN));
-    definition.deregister_critical_service_after = after.map(duration::format).unwrap_or_default();
+    definition.deregister_critical_service_after = after.map_or_default(duration::format);
     let status = match get("check_initial_status") {
         Some("passing") => CheckStatus::Passing,
         Some("warning") => CheckStatus::Warning,

@@ -233,12 +233,12 @@ impl<'a> Builder<'a> {
             id,
             name,
             tags: self.tags(source, metadata, warnings),
-            address: own.map(|own| own.to_string()).unwrap_or_default(),
+            address: own.map_or_default(|own| own.to_string()),
             port: source.port.port,
             meta: metadata.meta(container, warnings),
             weights: Weights::default(),
             enable_tag_override: false,
-            tagged_addresses: own.map(|_| tagged_addresses(target)).unwrap_or_default(),
+            tagged_addresses: own.map_or_default(|_| tagged_addresses(target)),
             kind: String::new(),
             create_index: 0,
             modify_index: 0,
@@ -321,7 +321,7 @@ impl<'a> Builder<'a> {
             None => Some(given.to_owned()),
             Some(holder) if holder.managed.origin == source.origin => {
                 let protocol = port.protocol.suffix();
-                let protocol = protocol.map(|name| format!(":{name}")).unwrap_or_default();
+                let protocol = protocol.map_or_default(|name| format!(":{name}"));
                 let id = format!("{given}:{}{protocol}", port.number);
                 self.is_free(&id).then_some(id)
             }

@@ -28,7 +28,7 @@ pub fn signal_number(text: &str) -> Option<u8> {
         return (1..=RTMAX).contains(&number).then_some(number);
     }
     let name = text.to_uppercase();
-    let name = name.strip_prefix("SIG").unwrap_or(&name);
+    let name = name.trim_prefix("SIG");
     if let Some(index) = SIGNALS.iter().position(|known| *known == name) {
         return u8::try_from(index + 1).ok();
     }

@@ -26,9 +26,9 @@ pub(super) fn image_key(service: &str, image: &str) -> String {
     let image = match ImageRef(image).digest() {
         Some(digest) => digest.get(..DIGEST_LENGTH).unwrap_or(digest),
         None => {
-            let name = image.strip_prefix("docker.io/").unwrap_or(image);
-            let name = name.strip_prefix("library/").unwrap_or(name);
-            name.strip_suffix(":latest").unwrap_or(name)
+            let name = image.trim_prefix("docker.io/");
+            let name = name.trim_prefix("library/");
+            name.trim_suffix(":latest")
         }
     };
     format!("{service} {image}")

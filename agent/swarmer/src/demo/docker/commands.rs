@@ -36,7 +36,7 @@ pub(super) async fn run(purpose: &str, command: Command) -> Result<String, DemoE
     };
     let output = subprocess::output(&mut command.into(), TIMEOUT).await;
     let output = output.map_err(|error| failed(error.to_string()))?;
-    let printed = String::from_utf8_lossy(&output.stdout).into_owned();
+    let printed = String::from_utf8_lossy_owned(output.stdout);
     if output.status.success() {
         Ok(printed)
     } else {

@@ -78,11 +78,10 @@ impl Demo {
         let wanted = arguments.directory();
         let is_plain = |c: char| c.is_ascii_alphanumeric() || "/._-".contains(c);
         let check = |path: &Path| {
-            if path.to_string_lossy().chars().all(is_plain) {
-                Ok(())
-            } else {
-                Err(DemoError::UnusualPath(path.to_owned()))
-            }
+            path.to_string_lossy()
+                .chars()
+                .all(is_plain)
+                .ok_or_else(|| DemoError::UnusualPath(path.to_owned()))
         };
         check(&std::path::absolute(&wanted).unwrap_or_else(|_| wanted.clone()))?;
         let dir = directory::open(&wanted)?;

@@ -76,14 +76,12 @@ fn missing_programs(is_installed: impl Fn(&str) -> bool) -> Result<(), DemoError
             _ => (program, package),
         })
         .unzip();
-    if programs.is_empty() {
-        Ok(())
-    } else {
-        Err(DemoError::MissingPrograms {
+    programs
+        .is_empty()
+        .ok_or_else(|| DemoError::MissingPrograms {
             programs: programs.join(", "),
             packages: Vec::from_iter(packages).join(" "),
         })
-    }
 }
 
 #[cfg(test)]

@@ -52,7 +52,7 @@ pub(super) async fn list(connect: &Connect<'_>, stack: &str) -> Result<(), Failu
     for revision in revisions.iter().rev() {
         table.row([
             revision.number.to_string(),
-            revision.time.map(clock::utc).unwrap_or_default(),
+            revision.time.map_or_default(clock::utc),
             revision.by.clone().unwrap_or_else(|| "unknown".to_owned()),
             describe(revision),
         ]);

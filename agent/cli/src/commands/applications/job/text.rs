@@ -54,11 +54,9 @@ pub(super) fn list(jobs: &[JobOverview], now: u64) -> String {
             job.name.clone(),
             job.settings.cron.clone(),
             next_run(job, now).unwrap_or_default(),
-            last.map(since).unwrap_or_default(),
-            last.map(|run| run.state.text())
-                .unwrap_or_default()
-                .to_owned(),
-            last.map(exit_code).unwrap_or_default(),
+            last.map_or_default(since),
+            last.map_or_default(|run| run.state.text()).to_owned(),
+            last.map_or_default(exit_code),
         ]);
         if let Some(error) = &job.error {
             let _ = writeln!(notes, "{} is not scheduled: {}", job.name, clean(error));
@@ -96,7 +94,7 @@ pub(super) fn history(job: &JobOverview, now: u64) -> String {
         table.row([
             run.id.clone(),
             trigger.to_owned(),
-            run.started.map(clock::utc).unwrap_or_default(),
+            run.started.map_or_default(clock::utc),
             duration(run, now).unwrap_or_default(),
             run.node.clone().unwrap_or_default(),
             run.result().to_owned(),

@@ -138,14 +138,12 @@ struct Command<'a> {
 impl Command<'_> {
     /// Files can be copied only while the container waits for the command.
     fn refuse_local_paths(&self, why: &str) -> Result<(), Failure> {
-        if self.local.is_empty() {
-            Ok(())
-        } else {
-            Err(Failure::new(
+        self.local.is_empty().ok_or_else(|| {
+            Failure::new(
                 format!("cannot mount a path of this machine, because {why}"),
                 "Copy the files into a volume with `swarmer cp`, and mount that volume.",
-            ))
-        }
+            )
+        })
     }
 
     async fn detach(&self, as_json: bool) -> Result<(), Failure> {

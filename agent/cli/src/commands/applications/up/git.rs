@@ -16,7 +16,7 @@ fn git(directory: &str, arguments: &[&str]) -> Option<String> {
     output
         .status
         .success()
-        .then(|| String::from_utf8_lossy(&output.stdout).into_owned())
+        .then(|| String::from_utf8_lossy_owned(output.stdout))
 }
 
 pub(super) fn checkout(directory: &str) -> Option<Checkout> {

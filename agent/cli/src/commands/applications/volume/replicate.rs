@@ -151,8 +151,7 @@ pub(super) async fn run(
     let standby = escape(arguments.standby.as_deref().unwrap_or_default());
     let grown = arguments
         .size
-        .map(|size| format!("&size={size}"))
-        .unwrap_or_default();
+        .map_or_default(|size| format!("&size={size}"));
     let route = format!("{}?to={standby}{stack}{grown}", path("-replicate", name));
     let (action, request) = if arguments.off {
         ("Stop replicating", Request::delete(&route))

@@ -63,7 +63,7 @@ async fn can_use_scopes() -> bool {
     }
     let probe = async || match in_scope(100).arg("true").output().await {
         Ok(output) if output.status.success() => Ok(()),
-        Ok(output) => Err(String::from_utf8_lossy(&output.stderr).into_owned()),
+        Ok(output) => Err(String::from_utf8_lossy_owned(output.stderr)),
         Err(error) => Err(error.to_string()),
     };
     let works = WORKS.get_or_try_init(probe).await;
@@ -161,8 +161,8 @@ async fn supervise(mut child: Child, interrupted: oneshot::Receiver<()>) -> io::
     };
     Ok(Finished {
         code,
-        stdout: String::from_utf8_lossy(&stdout).into_owned(),
-        stderr: String::from_utf8_lossy(&stderr).into_owned(),
+        stdout: String::from_utf8_lossy_owned(stdout),
+        stderr: String::from_utf8_lossy_owned(stderr),
         stopped: None,
     })
 }

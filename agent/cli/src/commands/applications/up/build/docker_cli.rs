@@ -1,6 +1,5 @@
 //! Runs the `docker` command against this machine's engine or a node's. It is the client of BuildKit.
 
-use std::convert::Infallible;
 use std::ffi::OsStr;
 use std::fs::{self, File};
 use std::io;
@@ -166,7 +165,7 @@ impl DockerCli {
 
     async fn execute(&self, command: Command, name: &str) -> Result<(), Failure> {
         let has_succeeded = self.wait(command, &Secrets::default()).await? == Outcome::Succeeded;
-        has_succeeded.then_some(()).ok_or_else(|| {
+        has_succeeded.ok_or_else(|| {
             Failure::new(
                 format!("`docker {name}` failed, so nothing was deployed"),
                 "Docker's error is shown above.",
@@ -346,7 +345,7 @@ async fn out_of_memory(build: &Build, node: &Engine) -> Failure {
     )
 }
 
-async fn forward(listener: &UnixListener, node: &Engine) -> io::Result<Infallible> {
+async fn forward(listener: &UnixListener, node: &Engine) -> io::Result<!> {
     let relay = async |mut local: UnixStream| match node.client.tunnel().await {
         // Docker reports a connection that breaks.
         Ok(mut remote) => drop(tokio::io::copy_bidirectional(&mut local, &mut remote).await),
