@@ -155,7 +155,7 @@ pub fn reduce_status(status: &mut ClusterStatus) {
             HIDDEN.clone_into(&mut instance.output);
         }
         for finding in &mut status.findings {
-            if finding.subject == service.name {
+            if finding.subject.is_named(&service.name) {
                 finding.evidence.clear();
             }
         }

@@ -12,6 +12,7 @@ use swarmer_api::responses::is_transient;
 use swarmer_core::model::duration;
 use swarmer_plan::deploys::project::Command;
 use swarmer_plan::deploys::verdict::DEFAULT_TIMEOUT;
+use swarmer_plan::problem_code::ProblemCode;
 use swarmer_plan::risks;
 use swarmer_plan::spec::stack::Stack;
 use swarmer_plan::stacks::stack_changes::{Act, StackPlan, StackProblem};
@@ -212,14 +213,14 @@ pub(crate) async fn until_confirmed(
 
 /// The risk that `command` takes over a stack of the other command.
 pub(crate) fn conversion(plan: &StackPlan, command: Command) -> Option<StackProblem> {
-    plan.converts.then(|| StackProblem::warning(risks::STACK_CONVERTED, format!(
+    plan.converts.then(|| StackProblem::warning(ProblemCode::StackConverted, format!(
         "The stack becomes one of `{command}`, and no data is moved. Where the plan changes a service's `volumes`, the service starts without the data of its former mount."
     )))
 }
 
 /// Fails if the server refuses the plan. The plan's line numbers refer to `file`.
 pub(crate) fn refuse(plan: &StackPlan, file: Option<&Path>) -> Result<(), Failure> {
-    let fails = plan.problems.iter().filter(|problem| problem.fails);
+    let fails = plan.problems.iter().filter(|problem| problem.fails());
     let fails = fails.map(|problem| match (file, problem.line) {
         (Some(file), Some(line)) => format!("{}:{line}: {}", file.display(), problem.what),
         _ => problem.what.clone(),

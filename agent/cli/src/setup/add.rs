@@ -298,12 +298,12 @@ async fn finish(
         .collect();
     let failing = health::upgrade_blockers(before)
         .into_iter()
-        .map(|finding| finding.subject);
+        .map(|finding| finding.subject.to_string());
     let ignored: Vec<String> = failing
         .filter(|subject| !names.contains(&subject.as_str()))
         .collect();
     wait::healthy(plan, observer, |finding| {
-        !ignored.contains(&finding.subject)
+        !ignored.contains(&finding.subject.to_string())
     })
     .await?;
     let manager = match connect {

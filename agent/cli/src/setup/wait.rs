@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use swarmer_core::model::{ClusterStatus, Finding, MemberStatus, duration, text};
-use swarmer_plan::{codes, health};
+use swarmer_core::model::{ClusterStatus, Finding, FindingCode, MemberStatus, duration, text};
+use swarmer_plan::health;
 use swarmer_runtime::task::clock;
 
 use super::host::Host;
@@ -84,7 +84,7 @@ pub(super) async fn healthy(
         let status = observer.status().await?;
         let mut findings = health::upgrade_blockers(&status);
         findings.extend(pending_rejoin(&status));
-        findings.retain(|finding| counts(finding) && !codes::is_about_application(&finding.code));
+        findings.retain(|finding| counts(finding) && !finding.code.is_about_application());
         let texts: Vec<String> = findings.iter().map(ToString::to_string).collect();
         let missing = not_joined(plan, &status).or((!texts.is_empty()).then(|| texts.join("; ")));
         // A node reports a restart of its engine with a delay, so one healthy status is not enough.
@@ -109,7 +109,7 @@ fn pending_rejoin(status: &ClusterStatus) -> Option<Finding> {
     status
         .findings
         .iter()
-        .find(|finding| finding.code == codes::SWARM_ADDRESS_OUTDATED)
+        .find(|finding| finding.code == FindingCode::SwarmAddressOutdated)
         .cloned()
 }
 

@@ -1,7 +1,8 @@
 //! Shows all risks of a request together, and asks once. A script names them with `--accept`.
 
 use clap::Args;
-use swarmer_plan::risks::{Acceptance, Accepted, NotAccepted, Risk, acceptance};
+use swarmer_plan::problem_code::{Acceptance, ProblemCode};
+use swarmer_plan::risks::{Accepted, NotAccepted, Risk};
 use swarmer_runtime::http_client::escape;
 
 use super::consent::Consent;
@@ -89,8 +90,8 @@ impl Consent {
 
 impl Accept {
     /// Accepts a kind of risk that another flag has asked for.
-    pub(crate) fn with(&self, code: &str) -> Self {
-        let codes = self.codes.iter().cloned().chain([code.to_owned()]);
+    pub(crate) fn with(&self, code: ProblemCode) -> Self {
+        let codes = self.codes.iter().cloned().chain([code.into()]);
         Self {
             codes: codes.collect(),
         }
@@ -107,8 +108,8 @@ impl Accept {
     /// The risks that no flag accepts.
     fn open_risks(&self, risks: &[Risk], yes: Consent) -> Vec<Risk> {
         let is_accepted = |risk: &&Risk| {
-            self.codes.contains(&risk.code)
-                || yes.is_given() && acceptance(&risk.code) == Some(Acceptance::Yes)
+            self.codes.contains(&risk.code.to_string())
+                || yes.is_given() && risk.code.acceptance() == Some(Acceptance::Yes)
         };
         risks
             .iter()
@@ -120,13 +121,18 @@ impl Accept {
 
 #[cfg(test)]
 mod tests {
-    use swarmer_plan::risks::{HOST_DROPPED, VOLUME_REPLACED};
+
+    use swarmer_plan::problem_code::ProblemCode;
 
     use super::*;
 
     #[test]
     fn yes_accepts_only_the_risks_that_it_always_has() {
-        let risks = [HOST_DROPPED, VOLUME_REPLACED, "of_a_newer_server"];
+        let risks = [
+            ProblemCode::HostDropped,
+            ProblemCode::VolumeReplaced,
+            ProblemCode::Other("of_a_newer_server".into()),
+        ];
         let risks = risks.map(|code| Risk::new(code, ""));
         for (codes, yes, open) in [
             (

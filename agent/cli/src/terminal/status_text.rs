@@ -215,7 +215,7 @@ const UNREACHABLE: &str = "unreachable";
 /// The member's state in one word.
 pub fn state(status: &ClusterStatus, member: &MemberSummary) -> &'static str {
     let mut findings = status.findings.iter();
-    let worst = findings.find(|finding| finding.subject == member.name);
+    let worst = findings.find(|finding| finding.subject.is_named(&member.name));
     match worst.map(|worst| worst.severity) {
         _ if member.is_unreachable() => UNREACHABLE,
         _ if member.status == MemberStatus::Leaving => "leaving",
@@ -265,14 +265,15 @@ fn without_leader(text: &mut String, status: &ClusterStatus, answering: &[bool])
 
 #[cfg(test)]
 mod tests {
-    use swarmer_core::model::MemberSummary;
+    use swarmer_core::model::{FindingCode, MemberSummary};
 
     use super::*;
 
     #[test]
     fn the_steps_follow_what_is_affected() {
-        let node = Finding::fails("", "w1", "is unreachable").steps(["Restart.", "Remove."]);
-        let service = Finding::fails("", "db", "is down").caused_by(&node);
+        let node = Finding::fails(FindingCode::default(), "w1", "is unreachable")
+            .steps(["Restart.", "Remove."]);
+        let service = Finding::fails(FindingCode::default(), "db", "is down").caused_by(&node);
         let mut text = String::new();
         describe_all(&mut text, &[node, service]);
         let lines: Vec<&str> = text.lines().skip(2).map(str::trim).collect();
@@ -377,11 +378,11 @@ mod tests {
 
     #[test]
     fn consequences_are_listed_below_their_cause() {
-        let cause = Finding::fails("", "w1", "is unreachable");
+        let cause = Finding::fails(FindingCode::default(), "w1", "is unreachable");
         let findings = [
             cause.clone(),
-            Finding::fails("", "api", "is down"),
-            Finding::warns("", "web", "is slow")
+            Finding::fails(FindingCode::default(), "api", "is down"),
+            Finding::warns(FindingCode::default(), "web", "is slow")
                 .next("Wait.")
                 .caused_by(&cause),
         ];

@@ -1,3 +1,4 @@
+use swarmer_plan::problem_code::ProblemCode;
 use swarmer_plan::spec::stack::Stack;
 use swarmer_plan::stacks::masking::*;
 use swarmer_plan::stacks::stack_changes::{Change, StackPlan, StackProblem, service_changes};
@@ -201,10 +202,10 @@ fn problems_do_not_quote_secret_values() {
     ] {
         let wanted = stack(keys, value);
         let mut plan = plan(Some(&wanted), &wanted);
-        plan.problems.push(StackProblem {
-            service: Some("shop_web".to_owned()),
-            ..StackProblem::failure("service_rejected", message.to_owned())
-        });
+        plan.problems.push(
+            StackProblem::failure(ProblemCode::ServiceRejected, message.to_owned())
+                .of_service("shop_web".to_owned()),
+        );
         assert_eq!(masked(plan, &wanted, Some(&wanted)), expected);
     }
 }

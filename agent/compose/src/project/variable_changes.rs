@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::Value;
 use swarmer_core::model::list;
-use swarmer_plan::risks::VALUE_REVERTED;
+use swarmer_plan::problem_code::ProblemCode;
 use swarmer_plan::spec::Spec;
 use swarmer_plan::spec::credentials::is_evident_credential;
 use swarmer_plan::spec::environment::{EnvironmentTemplate, Variables};
@@ -146,9 +146,9 @@ pub fn rollback_problems(stack: &Stack, newest: &Stack, stored: &Variables) -> V
              that variable outside `environment`, where only `swarmer up` applies the stored value"
         );
         let code = if is_risk {
-            VALUE_REVERTED
+            ProblemCode::ValueReverted
         } else {
-            StackProblem::NOTE
+            ProblemCode::StackNote
         };
         StackProblem {
             subject: Some(name),
@@ -194,7 +194,7 @@ pub fn reverted_credentials(
         );
         StackProblem {
             subject: Some(name.to_owned()),
-            ..StackProblem::warning(VALUE_REVERTED, what)
+            ..StackProblem::warning(ProblemCode::ValueReverted, what)
         }
     };
     reverted.into_iter().map(risk).collect()

@@ -4,15 +4,16 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
+use super::{FindingCode, FindingSubject};
+
 /// One problem, such as "worker-5 is unreachable", with its evidence, its impact and the next step.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Finding {
     /// The kind of problem, which programs compare instead of the wording. Findings stored before 0.4.0 have none.
-    #[serde(default, skip_serializing_if = "String::is_empty")]
-    pub code: String,
+    #[serde(default, skip_serializing_if = "FindingCode::is_empty")]
+    pub code: FindingCode,
     pub severity: Severity,
-    /// The name of the node or other object that has the problem.
-    pub subject: String,
+    pub subject: FindingSubject,
     /// The rest of the sentence that begins with `subject`, such as "is unreachable".
     pub problem: String,
     /// How long the problem has lasted, in milliseconds, if known.
@@ -46,9 +47,13 @@ pub enum Severity {
 }
 
 impl Finding {
-    pub fn fails(code: &str, subject: impl Into<String>, problem: impl Into<String>) -> Self {
+    pub fn fails(
+        code: FindingCode,
+        subject: impl Into<FindingSubject>,
+        problem: impl Into<String>,
+    ) -> Self {
         Self {
-            code: code.to_owned(),
+            code,
             severity: Severity::Fails,
             subject: subject.into(),
             problem: problem.into(),
@@ -62,7 +67,11 @@ impl Finding {
         }
     }
 
-    pub fn warns(code: &str, subject: impl Into<String>, problem: impl Into<String>) -> Self {
+    pub fn warns(
+        code: FindingCode,
+        subject: impl Into<FindingSubject>,
+        problem: impl Into<String>,
+    ) -> Self {
         Self {
             severity: Severity::Warns,
             ..Self::fails(code, subject, problem)

@@ -2,6 +2,7 @@
 
 use swarmer_plan::access::containers::hide_keys;
 use swarmer_plan::access::previews::PREVIEWS;
+use swarmer_plan::problem_code::ProblemCode;
 use swarmer_plan::spec::labels::{API_LABEL, SITE_CA_LABEL};
 use swarmer_plan::spec::stack::Stack;
 use swarmer_plan::stacks::observation::Observation;
@@ -31,7 +32,7 @@ impl Deploys {
                 "After this deploy, the containers of {} can no longer read keys on port 8500. To allow that, an operator must deploy the service with the label `{API_LABEL}: read`.",
                 losing.join(", ")
             );
-            StackProblem::warning("keys_hidden", what)
+            StackProblem::warning(ProblemCode::KeysHidden, what)
         });
         notice.into_iter().chain(add_site_ca(stack)).collect()
     }
@@ -44,13 +45,13 @@ fn add_site_ca(stack: &mut Stack) -> Option<StackProblem> {
             Ok(has_label) => is_used |= has_label,
             Err(why) => {
                 let what = format!("{name}: {why}");
-                return Some(StackProblem::failure("site_ca_unavailable", what));
+                return Some(StackProblem::failure(ProblemCode::SiteCaUnavailable, what));
             }
         }
     }
     let is_empty = is_used && of_this_host().is_ok_and(|site| site.ca_certificates.is_empty());
     is_empty.then(|| {
         let what = format!("{SITE_CA_LABEL} adds no certificate, because the site settings have no `ca_certificates`.");
-        StackProblem::warning("site_ca_empty", what)
+        StackProblem::warning(ProblemCode::SiteCaEmpty, what)
     })
 }

@@ -11,8 +11,9 @@ use swarmer_plan::access::previews::{PREVIEWS, Preview, claimed_by};
 use swarmer_plan::deploys::project::{PROJECTS, orphan_problems};
 use swarmer_plan::deploys::variables::pattern_of;
 use swarmer_plan::deploys::verdict::Verdict;
+use swarmer_plan::problem_code::ProblemCode;
 use swarmer_plan::proxy::{CaOptionsChange, Setting, SettingChange};
-use swarmer_plan::risks::{Accepted, BACKUP_FAILED};
+use swarmer_plan::risks::Accepted;
 use swarmer_plan::spec::choices::Choices;
 use swarmer_plan::stacks::stack_changes::{StackPlan, StackProblem};
 use swarmer_plan::versions;
@@ -77,7 +78,7 @@ pub struct Project {
 impl DeployRequest {
     /// Fails if the plan cannot be deployed, is not the confirmed one, or has a risk that the request does not name.
     fn check_consent(&self, plan: &StackPlan) -> Result<(), DeployError> {
-        if let Some(problem) = plan.problems.iter().find(|problem| problem.fails) {
+        if let Some(problem) = plan.problems.iter().find(|problem| problem.fails()) {
             return Err(EngineError::of_deploy(problem.what.clone()).into());
         }
         if self.confirmed_plan.is_some() && self.confirmed_plan != plan.id {
@@ -163,7 +164,7 @@ impl Server<'_> {
                     .extend(deploys.copy_unchanged(content).await?);
                 return Ok(shown);
             }
-            verdict.accepts_failed_backup = request.accepted.contains(BACKUP_FAILED);
+            verdict.accepts_failed_backup = request.accepted.contains(&ProblemCode::BackupFailed);
             verdict.start_at(clock::unix_millis());
             if verdict.has_default_timeout {
                 verdict.deadline += plan.stop_seconds.unwrap_or(0) * 1000;
@@ -208,7 +209,7 @@ impl Server<'_> {
         if let Some(pattern) = claimed_by(&self.deploys.store.state(), &stack.name)
             && request.pattern.is_none()
         {
-            plan.problems.push(StackProblem::warning("stack_is_preview", format!("{} is a preview: the tokens for {pattern} can read its variables and delete its data", stack.name)));
+            plan.problems.push(StackProblem::warning(ProblemCode::StackIsPreview, format!("{} is a preview: the tokens for {pattern} can read its variables and delete its data", stack.name)));
         }
         let proxy = project.and_then(|project| project.proxy.as_ref());
         safeguards::check(self, &request.content, plan, proxy).await

@@ -12,6 +12,7 @@ use swarmer_plan::deploys::rollout::Failure;
 use swarmer_plan::deploys::verdict::Verdict;
 use swarmer_plan::deploys::{Deploy, histories};
 use swarmer_plan::image_copies::{Copies, KeptImages, MissingCopy, without_copy};
+use swarmer_plan::problem_code::ProblemCode;
 use swarmer_plan::spec::image::ImageRef;
 use swarmer_plan::spec::image_copy::{COPY_LABEL, original};
 use swarmer_plan::spec::stack::Stack;
@@ -106,7 +107,7 @@ impl Deploys {
         let _ = tokio::time::timeout(WITHOUT_DEPLOY, join_all(results)).await;
         let warnings = Copying { copies, until: 0 }.warnings().into_iter();
         let warnings =
-            warnings.map(|what| StackProblem::warning(StackProblem::IMAGE_NOT_COPIED, what));
+            warnings.map(|what| StackProblem::warning(ProblemCode::ImageNotCopied, what));
         Ok(warnings.collect())
     }
 

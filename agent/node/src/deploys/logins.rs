@@ -9,6 +9,7 @@ use swarmer_plan::deploys::logins::{
 };
 use swarmer_plan::deploys::project::Command;
 use swarmer_plan::deploys::{Deploy, Progress};
+use swarmer_plan::problem_code::ProblemCode;
 use swarmer_plan::spec::stack::Stack;
 use swarmer_plan::spec::{Service, Spec};
 use swarmer_plan::stacks::observation::Observation;
@@ -251,7 +252,7 @@ fn plan_refreshes(
         match refresh {
             _ if is_replaced || options.by_deployer && !options.context.admission.may_change(&name) => {}
             Refresh::WouldRestart => plan.problems.push(StackProblem::warning(
-                "login_not_applied",
+                ProblemCode::LoginNotApplied,
                 format!(
                     "{name} keeps its earlier registry login, because Docker would restart it for the new one: run `swarmer restart {name}`, and deploy again"
                 ),
@@ -270,7 +271,7 @@ fn not_accepted(host: &str, access: Access) -> StackProblem {
         _ => "the registry has not confirmed it".to_owned(),
     };
     StackProblem::warning(
-        "login_not_accepted",
+        ProblemCode::LoginNotAccepted,
         format!("your login does not replace the stack's login for {host}, because {why}"),
     )
 }

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use swarmer_plan::operations::start_check::{self, StartRisk};
+use swarmer_plan::problem_code::ProblemCode;
 use swarmer_plan::risks;
 use swarmer_plan::spec::Service;
 use swarmer_plan::spec::one_off::is_run;
@@ -68,20 +69,20 @@ impl Deploys {
             // Services that share a volume do so because their files say it.
             writers.retain(|other| other.name() == *name || is_run(other.name()));
             let start = start_check::start_command(before);
-            let refusal = |code: &str, what: String, remedy: &str| {
+            let refusal = |code: ProblemCode, what: String, remedy: &str| {
                 let what = format!("{what} {remedy}, or accept the risk with `{start}`.");
                 StackProblem::failure(code, what)
             };
             for risk in start_check::risks(before, spec, &writers) {
                 plan.problems.push(match risk {
                     StartRisk::MissingData(what) if options.context.accepts_missing_data => {
-                        StackProblem::warning(risks::DATA_MISSING, what)
+                        StackProblem::warning(ProblemCode::DataMissing, what)
                     }
                     StartRisk::MissingData(what) => {
-                        refusal(risks::DATA_MISSING, what, "Leave it out of the deploy")
+                        refusal(ProblemCode::DataMissing, what, "Leave it out of the deploy")
                     }
                     StartRisk::SecondWriter(what) => refusal(
-                        "volume_second_writer",
+                        ProblemCode::VolumeSecondWriter,
                         what,
                         "Deploy again when it has ended",
                     ),

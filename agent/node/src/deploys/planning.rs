@@ -11,6 +11,7 @@ use swarmer_plan::deploys::verdict::verdict_of;
 use swarmer_plan::deploys::{finished, migrations};
 use swarmer_plan::operations::start_check::keep_missing_data_labels;
 use swarmer_plan::policy::{limit_route_tags, limit_service_names};
+use swarmer_plan::problem_code::ProblemCode;
 use swarmer_plan::spec::Service;
 use swarmer_plan::spec::stack::Stack;
 use swarmer_plan::stacks::host_ports::closed_ports;
@@ -187,7 +188,7 @@ impl Deploys {
         plan.problems.extend(
             waits
                 .into_iter()
-                .map(|what| StackProblem::warning("job_running", what)),
+                .map(|what| StackProblem::warning(ProblemCode::JobRunning, what)),
         );
         Ok(goal)
     }

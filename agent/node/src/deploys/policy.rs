@@ -15,6 +15,7 @@ use swarmer_plan::membership::returning::is_overdue;
 use swarmer_plan::operations::change_check::ServiceChange;
 use swarmer_plan::operations::maintainers::refusal_to_maintain;
 use swarmer_plan::policy::{Cluster, ImageCheck, Kind, OWNERS, Object, Owners, Policy, Resource};
+use swarmer_plan::problem_code::ProblemCode;
 use swarmer_plan::spec::Spec;
 use swarmer_plan::stacks::stack_changes::{StackPlan, StackProblem};
 use swarmer_plan::volumes::VOLUMES;
@@ -180,7 +181,10 @@ pub(super) fn ask_for_logins(
     let hosts = &content.options.context.login_plan.missing;
     match error {
         DeployError::Refused(_) if !hosts.is_empty() => Ok(StackPlan {
-            problems: vec![StackProblem::failure("login_needed", error.to_string())],
+            problems: vec![StackProblem::failure(
+                ProblemCode::LoginNeeded,
+                error.to_string(),
+            )],
             want_login: hosts.clone(),
             verifies: true,
             checks_urls: true,

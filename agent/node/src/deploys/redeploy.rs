@@ -7,11 +7,10 @@ use swarmer_plan::deploys::Progress;
 use swarmer_plan::deploys::finished::is_finished;
 use swarmer_plan::deploys::project::{Command, PROJECTS};
 use swarmer_plan::deploys::restarts::front_servers;
-use swarmer_plan::deploys::variables::{
-    PARTLY_DEPLOYED, StoredVariables, UNDOES_DOCKER_CHANGE, VariableDeploy,
-};
+use swarmer_plan::deploys::variables::{StoredVariables, VariableDeploy};
 use swarmer_plan::deploys::verdict::Verdict;
 use swarmer_plan::policy::Policy;
+use swarmer_plan::problem_code::ProblemCode;
 use swarmer_plan::spec::Spec;
 use swarmer_plan::spec::stack::Stack;
 use swarmer_plan::stacks::rollback::as_today;
@@ -86,7 +85,7 @@ impl RunningStack {
             }
             warnings.extend(keys.iter().map(|key| {
                 let what = format!("environment.{key} of {name} was changed with Docker since the last deploy, and this deploy undoes that");
-                StackProblem::warning(UNDOES_DOCKER_CHANGE, what)
+                StackProblem::warning(ProblemCode::DockerChangeUndone, what)
             }));
         }
         warnings
@@ -172,7 +171,7 @@ impl Deploys {
         warnings.extend(
             left_out
                 .into_iter()
-                .map(|what| StackProblem::warning(PARTLY_DEPLOYED, what)),
+                .map(|what| StackProblem::warning(ProblemCode::VariablesPartlyDeployed, what)),
         );
         let verdict = running.complete(verdict, &applied, continues);
         let earlier = running.newest_options;

@@ -10,6 +10,7 @@ use swarmer_plan::deploys::releases::Releases;
 use swarmer_plan::deploys::undo::{self, Undo};
 use swarmer_plan::deploys::verdict::{Verdict, Verdicts, rollback_timeout, verdict_of};
 use swarmer_plan::deploys::{Deploy, History, Progress};
+use swarmer_plan::problem_code::ProblemCode;
 use swarmer_plan::spec::environment::Variables;
 use swarmer_plan::spec::stack::Stack;
 use swarmer_plan::stacks::rollback::{abandoned_data, is_same_version, jobs};
@@ -226,18 +227,22 @@ impl Deploys {
             let what = format!(
                 "this rollback would change no service, and {name} is not healthy; {advice}"
             );
-            plan.problems
-                .push(StackProblem::failure("rollback_changes_nothing", what));
+            plan.problems.push(StackProblem::failure(
+                ProblemCode::RollbackChangesNothing,
+                what,
+            ));
         } else if changes_nothing && newest.is_some_and(|newest| is_other_release(newest, plan)) {
             let advice = advice.unwrap_or_else(|| {
                 format!("choose another deploy from `swarmer stack history {name}`")
             });
             let what = format!("this rollback would change no service; {advice}");
-            plan.problems
-                .push(StackProblem::failure("rollback_changes_nothing", what));
+            plan.problems.push(StackProblem::failure(
+                ProblemCode::RollbackChangesNothing,
+                what,
+            ));
         } else {
             plan.problems
-                .extend(advice.map(|what| StackProblem::warning("variables_kept", what)));
+                .extend(advice.map(|what| StackProblem::warning(ProblemCode::VariablesKept, what)));
         }
         Ok(())
     }

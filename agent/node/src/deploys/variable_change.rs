@@ -8,11 +8,10 @@ use swarmer_core::model::Operator;
 use swarmer_plan::audit::deploy_author;
 use swarmer_plan::deploys::project::Command;
 use swarmer_plan::deploys::variable_history::ChangeOrigin;
-use swarmer_plan::deploys::variables::{
-    NOT_DEPLOYED, SIMILAR_STACK, VARIABLES, VariableChange, VariableDeploy, similar_name,
-};
+use swarmer_plan::deploys::variables::{VARIABLES, VariableChange, VariableDeploy, similar_name};
 use swarmer_plan::deploys::verdict::Verdict;
 use swarmer_plan::deploys::{DEPLOYS, Deploy, undo};
+use swarmer_plan::problem_code::ProblemCode;
 use swarmer_plan::risks::Accepted;
 use swarmer_plan::stacks::stack_changes::{Act, StackPlan, StackProblem};
 use swarmer_runtime::task::clock;
@@ -43,7 +42,10 @@ pub struct ChangeRequest {
 
 fn without_deploy(why: String) -> StackPlan {
     StackPlan {
-        problems: vec![StackProblem::warning(NOT_DEPLOYED, why)],
+        problems: vec![StackProblem::warning(
+            ProblemCode::VariablesNotDeployed,
+            why,
+        )],
         verifies: true,
         ..StackPlan::default()
     }
@@ -75,7 +77,7 @@ impl Server<'_> {
                 plan.problems.extend(deploys.similar_stack(&request));
                 return Ok(plan);
             }
-            if let Some(problem) = plan.problems.iter().find(|problem| problem.fails) {
+            if let Some(problem) = plan.problems.iter().find(|problem| problem.fails()) {
                 return Err(DeployError::Invalid(problem.what.clone()));
             }
             request.accepted.check(plan.risks())?;
@@ -238,7 +240,7 @@ impl Deploys {
             .map(|(other, ..)| other);
         let meant = similar_name(name, known)?;
         let what = format!("no stack named {name} is deployed. Did you mean {meant}?");
-        Some(StackProblem::warning(SIMILAR_STACK, what))
+        Some(StackProblem::warning(ProblemCode::StackNameSimilar, what))
     }
 
     /// The change that undoes these revisions automatically. Storing it a second time changes nothing.

@@ -18,6 +18,7 @@ use serde_json::{Value, json};
 use swarmer_compose::export::compose_file;
 use swarmer_plan::access::visibility::mask_spec;
 use swarmer_plan::deploys::project::Command;
+use swarmer_plan::problem_code::ProblemCode;
 use swarmer_plan::spec::json::{container_spec, string};
 use swarmer_plan::spec::labels::STACK_LABEL;
 use swarmer_plan::spec::stack::Stack;
@@ -275,7 +276,7 @@ impl LocalEngine {
             plan.problems.extend(
                 notes
                     .into_iter()
-                    .map(|what| StackProblem::warning("rollback_note", what)),
+                    .map(|what| StackProblem::warning(ProblemCode::RollbackNote, what)),
             );
         }
         plan.problems.extend(problems(stack, found, options));
@@ -355,10 +356,10 @@ impl LocalEngine {
         let asked: Vec<(&ServiceChanges, Option<String>)> = asked.try_collect().await?;
         let refused = asked.into_iter().filter_map(|(changes, why)| {
             let what = format!("Docker rejects service {}: {}", changes.name, why?);
-            Some(StackProblem {
-                service: Some(changes.name.clone()),
-                ..StackProblem::failure("service_rejected", what)
-            })
+            Some(
+                StackProblem::failure(ProblemCode::ServiceRejected, what)
+                    .of_service(changes.name.clone()),
+            )
         });
         Ok(refused.collect())
     }

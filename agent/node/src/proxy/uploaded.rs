@@ -5,8 +5,9 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use swarmer_core::model::list;
 use swarmer_core::proxy::names::Place;
+use swarmer_plan::problem_code::ProblemCode;
 use swarmer_plan::proxy::{BY_HAND, Certificate, Inventory};
-use swarmer_plan::risks::{Accepted, CERTIFICATE_UNTRUSTED, Risk};
+use swarmer_plan::risks::{Accepted, Risk};
 use swarmer_runtime::http_client::host_authorities;
 use swarmer_runtime::pki::proxy::names_of;
 use swarmer_runtime::pki::upload::{Upload, verify};
@@ -77,6 +78,6 @@ fn loss_of_trust(inventory: &Inventory, names: &[String], upload: &Certificate) 
             "Clients trust the present certificate for {}, but would reject the upload: {why}.",
             list(&hosts)
         );
-        Risk::new(CERTIFICATE_UNTRUSTED, what)
+        Risk::new(ProblemCode::CertificateUntrusted, what)
     })
 }

@@ -7,7 +7,8 @@ use swarmer_core::model::{NewEvent, Requester, Subject};
 use swarmer_plan::spec;
 use swarmer_plan::spec::pins::{HERE, ServiceVolumes, label};
 use swarmer_plan::volumes::{
-    PINS, PinProgress, Pins, Review, Volume, VolumeJobKind, VolumeRequest, VolumesInput, review,
+    BlockedCode, PINS, PinProgress, Pins, Review, Volume, VolumeJobKind, VolumeRequest,
+    VolumesInput, review,
 };
 use swarmer_runtime::pki::DataKey;
 use swarmer_runtime::task::{Chain, clock};
@@ -148,7 +149,8 @@ pub(crate) async fn progress(
         .get(&VolumeJobKind::Pin)
         .map(|failure| &failure.why);
     if let Some(reason) = volume.blocked.as_ref().or(failure).cloned() {
-        return Ok(PinProgress::blocked(reason));
+        let is_final = volume.blocked_code == Some(BlockedCode::NotPinnable);
+        return Ok(PinProgress::Blocked { reason, is_final });
     }
     let (Some(owner), Some(state)) = (&volume.owner, pins.state(name, &volume)) else {
         return Ok(PinProgress::Pinning);

@@ -1,6 +1,7 @@
 //! The internal keys, labels, JSON records and JSON messages that version 0.4.0 added. The fields that it added to
 //! older formats are further samples for the tests of the earlier releases.
 
+use swarmer_core::model::FindingCode;
 use swarmer_core::proxy::protocol::CHECK_HEADER;
 use swarmer_plan::deploys::exit_causes::EXIT_CAUSES;
 use swarmer_plan::deploys::{exit_causes, finished, logins, verdict};
@@ -27,10 +28,10 @@ fn released_labels_are_unchanged() {
 }
 
 pub(super) fn finding_codes_exist(sample: &str) {
-    let source = include_str!("../../../plan/src/codes.rs");
     for code in samples(sample)[0].as_array().unwrap() {
+        let read = FindingCode::from(code.as_str().unwrap().to_owned());
         assert!(
-            source.contains(&format!("{code};")),
+            !matches!(read, FindingCode::Other(_)),
             "the code {code} is gone"
         );
     }

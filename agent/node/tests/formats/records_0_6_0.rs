@@ -4,6 +4,7 @@
 use swarmer_core::model::SlowServers;
 use swarmer_plan::access::previews;
 use swarmer_plan::deploys::{variable_history, variables};
+use swarmer_plan::problem_code::ProblemCode;
 use swarmer_plan::proxy::zone;
 use swarmer_plan::risks;
 use swarmer_plan::spec::{labels, stopped};
@@ -19,11 +20,11 @@ use super::samples::{is_unchanged, round_trips};
 fn released_codes_still_exist() {
     finding_codes_exist("finding codes of 0.6.0");
     let codes = [
-        variables::UNDOES_DOCKER_CHANGE,
-        risks::HOST_TAKEN,
+        ProblemCode::DockerChangeUndone.as_str(),
+        ProblemCode::HostTaken.as_str(),
         NO_DOCKER_CODE,
-        variables::SIMILAR_STACK,
-        variables::PARTLY_DEPLOYED,
+        ProblemCode::StackNameSimilar.as_str(),
+        ProblemCode::VariablesPartlyDeployed.as_str(),
     ];
     is_unchanged("problem codes of 0.6.0", codes);
 }

@@ -5,6 +5,7 @@ use swarmer_api::responses::PackageStatus;
 use swarmer_core::model::{NewEvent, Subject, event_code};
 use swarmer_core::proxy::site::UI_SITE;
 use swarmer_plan::alerts::host_events::{Boot, HOST_BOOT};
+use swarmer_plan::problem_code::ProblemCode;
 use swarmer_plan::spec::host_data::HostData;
 use swarmer_plan::spec::labels;
 use swarmer_plan::volumes::unmovable::SWARM_HOST_DATA;
@@ -18,7 +19,7 @@ use super::samples::{is_unchanged, round_trips, samples};
 fn released_codes_still_exist() {
     finding_codes_exist("finding codes of 0.8.0");
     for code in samples("risk codes of 0.8.0")[0].as_array().unwrap() {
-        let acceptance = risks::acceptance(code.as_str().unwrap());
+        let acceptance = ProblemCode::from(code.as_str().unwrap().to_owned()).acceptance();
         assert!(acceptance.is_some(), "the risk {code} is gone");
     }
     let refusals = [risks::NOT_ACCEPTED, risks::PLAN_CHANGED];

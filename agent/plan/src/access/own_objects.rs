@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use swarmer_core::model::{Change, ClusterStatus, Event, Subject};
+use swarmer_core::model::{Change, ClusterStatus, Event, FindingSubject, Subject};
 
 use super::visibility::stack_of;
 use crate::facts;
@@ -43,12 +43,12 @@ impl OwnObjects {
         own
     }
 
-    fn has(&self, subject: &str) -> bool {
-        match subject.split_once(' ') {
-            Some(("job", name)) => self.services.contains(name),
-            Some(("stack", name)) => self.stacks.contains(name),
-            Some(("volume", name)) => self.volumes.contains(name),
-            _ => self.services.contains(subject),
+    fn has(&self, subject: &FindingSubject) -> bool {
+        match subject {
+            FindingSubject::Job(name) | FindingSubject::Named(name) => self.services.contains(name),
+            FindingSubject::Stack(name) => self.stacks.contains(name),
+            FindingSubject::Volume(name) => self.volumes.contains(name),
+            FindingSubject::Cluster | FindingSubject::Leader | FindingSubject::Swarm => false,
         }
     }
 
@@ -59,10 +59,16 @@ impl OwnObjects {
             .failing
             .retain(|service| self.services.contains(&service.name));
         status.findings.retain(|finding| {
-            let subject = finding.subject.as_str();
+            let subject = &finding.subject;
             self.has(subject)
-                || matches!(subject, "the cluster" | "the leader" | "the Swarm")
-                || status.members.iter().any(|member| member.name == subject)
+                || matches!(
+                    subject,
+                    FindingSubject::Cluster | FindingSubject::Leader | FindingSubject::Swarm
+                )
+                || status
+                    .members
+                    .iter()
+                    .any(|member| subject.is_named(&member.name))
         });
         let shown: BTreeSet<String> = status.findings.iter().map(ToString::to_string).collect();
         for finding in &mut status.findings {

@@ -1,9 +1,7 @@
 //! The result of the last delivery to each target, and the finding about a target that keeps failing.
 
 use serde::{Deserialize, Serialize};
-use swarmer_core::model::Finding;
-
-use crate::codes;
+use swarmer_core::model::{Finding, FindingCode};
 
 /// The name under which the heartbeat's deliveries are recorded.
 pub const HEARTBEAT_NAME: &str = "heartbeat";
@@ -31,10 +29,10 @@ impl DeliveryStatus {
         self.failing_since
             .filter(|since| now.abs_diff(*since) >= FAILS_AFTER)?;
         let finding = match name {
-            HEARTBEAT_NAME => Finding::fails(codes::HEARTBEAT_FAILED, "the heartbeat", "does not reach its monitor")
+            HEARTBEAT_NAME => Finding::fails(FindingCode::HeartbeatFailed, "the heartbeat", "does not reach its monitor")
                 .cost("The monitor will report an outage of the cluster.")
                 .next("Check the monitor, or set another address with `swarmer alert heartbeat URL`."),
-            _ => Finding::fails(codes::ALERT_TARGET_FAILED, subject_of_target(name), "does not accept messages")
+            _ => Finding::fails(FindingCode::AlertTargetFailed, subject_of_target(name), "does not accept messages")
                 .cost("Its alerts are kept, and sent when it works again.")
                 .next(format!(
                     "Fix the cause and run `swarmer alert test {name}`, or remove the target with `swarmer alert rm {name}`."

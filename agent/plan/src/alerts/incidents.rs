@@ -5,7 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
-use swarmer_core::model::{Finding, duration};
+use swarmer_core::model::{Finding, FindingCode, duration};
 
 use super::deliveries::subject_of_target;
 use super::message::{Kind, Message, incident_id};
@@ -62,8 +62,8 @@ pub(super) struct Incident {
 struct Report {
     id: String,
     began: u64,
-    #[serde(skip_serializing_if = "String::is_empty")]
-    code: String,
+    #[serde(skip_serializing_if = "FindingCode::is_empty")]
+    code: FindingCode,
     subject: String,
     problem: String,
     targets: BTreeSet<String>,
@@ -290,7 +290,7 @@ impl Report {
         let remaining: Vec<String> = remaining
             .map(|(_, problem)| format!("Now {}", problem.finding))
             .collect();
-        let mut finding = Finding::fails(&self.code, &self.subject, &self.problem)
+        let mut finding = Finding::fails(self.code.clone(), &self.subject, &self.problem)
             .since(seen.now.saturating_sub(self.began))
             .evidence(evidence);
         finding.severity = key.severity();

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use swarmer_core::model::{ClusterStatus, MemberStatus};
+use swarmer_core::model::{ClusterStatus, FindingSubject, MemberStatus};
 
 use super::problems::{AVAILABILITY, Key, Level, SERVICE, VOTERS, WORKERS};
 use crate::deploys::Deploy;
@@ -62,7 +62,8 @@ impl Maintenance {
         self.explains_workers = lost.all(|member| nodes.contains(member.name.as_str()));
         for volume in pinned(status) {
             if nodes.contains(volume.owner.as_str()) || volume.doing == Some(VolumeJobKind::Move) {
-                self.subjects.insert(format!("volume {}", volume.name));
+                self.subjects
+                    .insert(FindingSubject::Volume(volume.name.clone()).into());
                 self.subjects.extend(volume.services);
             }
         }

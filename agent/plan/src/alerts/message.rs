@@ -1,9 +1,7 @@
 //! An alert message, independent of the target's format.
 
 use serde::{Deserialize, Serialize};
-use swarmer_core::model::{Finding, Severity};
-
-use crate::codes;
+use swarmer_core::model::{Finding, FindingCode, Severity};
 
 /// The limits of a stored message: the bytes of each text, and the number of consequences.
 const LONGEST_TEXT: usize = 1000;
@@ -35,8 +33,8 @@ pub struct Message {
     pub time: u64,
     pub began: u64,
     /// The code of the finding. It is empty in messages that were stored before 0.4.0.
-    #[serde(default, skip_serializing_if = "String::is_empty")]
-    pub code: String,
+    #[serde(default, skip_serializing_if = "FindingCode::is_empty")]
+    pub code: FindingCode,
     pub subject: String,
     pub problem: String,
     pub evidence: String,
@@ -67,8 +65,8 @@ impl Message {
             cluster: cluster.to_owned(),
             time: now,
             began: now.saturating_sub(finding.since.unwrap_or_default()),
-            code: sentence(&finding.code),
-            subject: sentence(&finding.subject),
+            code: sentence(finding.code.as_str()).into(),
+            subject: sentence(&finding.subject.to_string()),
             problem: sentence(&finding.problem),
             evidence: truncate(&finding.evidence, LONGEST_TEXT),
             cost: truncate(&finding.cost, LONGEST_TEXT),
@@ -79,7 +77,7 @@ impl Message {
 
     /// The message that `server` sends for `swarmer alert test`. Its ID differs from those of the other servers.
     pub fn test(cluster: &str, server: &str, now: u64) -> Self {
-        let finding = Finding::warns(codes::TEST, "this target", "receives the cluster's alerts")
+        let finding = Finding::warns(FindingCode::Test, "this target", "receives the cluster's alerts")
             .evidence(format!("`swarmer alert test` sent this message from {server}. Each server sends one. No action is needed."));
         let incident = incident_id(cluster, &format!("test {server}"), now);
         Self::new(Kind::Test, &incident, cluster, &finding, now)

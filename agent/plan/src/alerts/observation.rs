@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use swarmer_core::model::{ClusterStatus, Finding, MemberStatus, is_alive};
+use swarmer_core::model::{ClusterStatus, Finding, FindingCode, MemberStatus, is_alive};
 use swarmer_core::state::State;
 
 use super::maintenance::Maintenance;
@@ -10,10 +10,10 @@ use super::problems::{self, Key, Problem, SERVICE, WORKERS};
 use super::targets::Targets;
 use crate::deploys::verdict::{DeployResult, Verdicts, verdict_of};
 use crate::deploys::{DeployState, History, histories};
+use crate::facts;
 use crate::spec::swarm::EngineRole;
 use crate::upgrade::rolling::ROLLING_UPGRADE;
 use crate::upgrade::rolling::in_place::IN_PLACE;
-use crate::{codes, facts};
 
 /// The deploys of one stack that have ended since the last observation.
 #[derive(Clone, Debug, Default)]
@@ -112,7 +112,7 @@ impl Observation {
                 .any(|member| member.status == MemberStatus::Alive && member.report.is_empty()),
             lacks_swarm_leader: has_lost_manager
                 || only_followers_report
-                || findings.any(|finding| finding.code == codes::SWARM_NO_LEADER),
+                || findings.any(|finding| finding.code == FindingCode::SwarmNoLeader),
         }
     }
 
@@ -156,7 +156,7 @@ impl Observation {
                 None if summary.state == DeployState::Wanted => break,
                 Some(DeployResult::Failed | DeployResult::RolledBack) if !is_rollback => {
                     let reason = report.reason.unwrap_or_default();
-                    let finding = Finding::fails(codes::DEPLOY_FAILED, format!("deploy {number} of stack {stack}"), "failed")
+                    let finding = Finding::fails(FindingCode::DeployFailed, format!("deploy {number} of stack {stack}"), "failed")
                         .since(self.now.saturating_sub(deploy.begun))
                         .evidence(format!("It was started by {}. Reason: {reason}", deploy.by))
                         .cost(report.rollback.unwrap_or_default())

@@ -3,10 +3,9 @@
 use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
-use swarmer_core::model::Finding;
+use swarmer_core::model::{Finding, FindingCode};
 
 use super::message::{Kind, MOST_CONSEQUENCES, Message, incident_id};
-use crate::codes;
 
 /// Beyond this number, the oldest messages are replaced by a summary for each of their targets.
 pub(super) const MOST_MESSAGES: usize = 50;
@@ -116,7 +115,7 @@ impl Outbox {
         };
         titles.push(message.headline());
         titles.drain(..titles.len().saturating_sub(MOST_CONSEQUENCES));
-        let finding = Finding::fails(codes::ALERTS_MISSED, "this target", "has missed alerts")
+        let finding = Finding::fails(FindingCode::AlertsMissed, "this target", "has missed alerts")
             .since(message.time.saturating_sub(began))
             .evidence(format!(
                 "Too many alerts were waiting, so this message replaces the oldest {count}. The newest of those are:"

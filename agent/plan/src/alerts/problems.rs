@@ -2,11 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use swarmer_core::model::{Finding, Severity};
+use swarmer_core::model::{Finding, FindingCode, Severity};
 
 use super::message::sentence;
 use super::topics::topic_and_level;
-use crate::codes;
 
 /// The topic of a service's tasks and checks.
 pub(super) const SERVICE: &str = "service";
@@ -36,9 +35,9 @@ pub(super) struct Key {
 impl Key {
     pub(super) fn of(finding: &Finding) -> Self {
         let (topic, level) = topic_and_level(finding);
-        let subject = match finding.code.as_str() {
-            codes::WORKERS_UNREACHABLE => WORKERS.to_owned(),
-            _ => sentence(&finding.subject),
+        let subject = match finding.code {
+            FindingCode::WorkersUnreachable => WORKERS.to_owned(),
+            _ => sentence(&finding.subject.to_string()),
         };
         Self {
             subject,

@@ -5,13 +5,12 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
-use swarmer_core::model::{ClusterStatus, Finding, duration};
+use swarmer_core::model::{ClusterStatus, Finding, FindingCode, FindingSubject, duration};
 use swarmer_core::state::State;
 use swarmer_core::state::epoch::epoch_of;
 
 use super::message::{Kind, Message, incident_id};
 use super::records::Alerts;
-use crate::codes;
 use crate::health::slow_servers::explain_no_leader;
 
 /// A server reports the loss when it has had no leader for this long.
@@ -37,7 +36,7 @@ impl QuorumLoss {
         let servers = Vec::from_iter(servers).join(",");
         let key = format!("quorum/{}/{servers}", epoch_of(state));
         let id = incident_id(cluster_id, &key, alerts.quorum_restored);
-        let mut alert = Finding::fails(codes::QUORUM_LOST, "the cluster", "has lost its quorum")
+        let mut alert = Finding::fails(FindingCode::QuorumLost, FindingSubject::Cluster, "has lost its quorum")
             .since(duration::millis(lasted))
             .evidence(explain_no_leader(status).unwrap_or_else(|| format!(
                 "Server {0} has no leader. Either most servers are down, or {0} is cut off from them.",
@@ -68,7 +67,7 @@ impl QuorumLoss {
             "The cluster has a leader again, after {}.",
             duration::age(lasted)
         );
-        let alert = Finding::fails(&firing.code, &firing.subject, &firing.problem)
+        let alert = Finding::fails(firing.code.clone(), &firing.subject, &firing.problem)
             .since(lasted)
             .evidence(evidence);
         let message = Message::new(

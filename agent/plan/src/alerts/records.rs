@@ -38,7 +38,7 @@ impl Alerts {
         }
         if !seen.is_muted {
             for (begun, finding) in seen.deploys.values().flat_map(|ended| &ended.failed) {
-                let id = incident_id(&seen.cluster, &finding.subject, *begun);
+                let id = incident_id(&seen.cluster, &finding.subject.to_string(), *begun);
                 let message = Message::new(Kind::Event, &id, &seen.cluster, finding, seen.now);
                 self.outbox
                     .push(message, seen.targets.keys().cloned().collect());

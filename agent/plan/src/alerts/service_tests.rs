@@ -3,6 +3,7 @@
 use crate::facts;
 use crate::health::SWARM_EXITS;
 use serde_json::json;
+use swarmer_core::model::FindingCode;
 
 use super::test_cluster::TestCluster;
 
@@ -54,7 +55,10 @@ fn a_container_that_is_not_restarted_is_alerted_but_a_failed_job_only_warns() {
     let mut cluster = TestCluster::new();
     exit(&mut cluster, "job_failed");
     assert_eq!(cluster.run(60), [""; 0]);
-    assert_eq!(cluster.status.findings[0].code, "service_job_failed");
+    assert_eq!(
+        cluster.status.findings[0].code,
+        FindingCode::ServiceJobFailed
+    );
     exit(&mut cluster, "not_restarted");
     assert_one(&cluster.run(60), "web has stopped");
     cluster.lacks("web=0/1");

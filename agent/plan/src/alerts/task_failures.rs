@@ -1,9 +1,7 @@
 //! Adds what `swarmer ps` knows to the findings before they are sent. A finding about missing tasks has only a
 //! count, and a service whose tasks were all on a dead node has no finding, because the Swarm still counts them.
 
-use swarmer_core::model::Finding;
-
-use crate::codes;
+use swarmer_core::model::{Finding, FindingCode};
 
 /// A Swarm service that is not healthy.
 pub struct TaskFailure {
@@ -13,14 +11,17 @@ pub struct TaskFailure {
 }
 
 fn lacks_reason(finding: &Finding) -> bool {
-    let lacks_tasks = [codes::SERVICE_NO_TASKS, codes::SERVICE_TASKS_MISSING];
-    finding.evidence.is_empty() && lacks_tasks.contains(&finding.code.as_str())
+    let lacks_tasks = [
+        FindingCode::ServiceNoTasks,
+        FindingCode::ServiceTasksMissing,
+    ];
+    finding.evidence.is_empty() && lacks_tasks.contains(&finding.code)
 }
 
 /// Whether [`add_task_failures`] could add something.
 pub fn needs_task_failures(findings: &[Finding]) -> bool {
     let mut findings = findings.iter();
-    findings.any(|finding| lacks_reason(finding) || finding.code == codes::NODE_UNREACHABLE)
+    findings.any(|finding| lacks_reason(finding) || finding.code == FindingCode::NodeUnreachable)
 }
 
 pub fn add_task_failures(findings: &mut Vec<Finding>, failures: &[TaskFailure]) {
@@ -32,17 +33,17 @@ pub fn add_task_failures(findings: &mut Vec<Finding>, failures: &[TaskFailure]) 
     {
         let mut own = findings
             .iter_mut()
-            .filter(|finding| finding.subject == *service);
+            .filter(|finding| finding.subject.is_named(service));
         if let Some(finding) = own.find(|finding| lacks_reason(finding)) {
             finding.evidence = format!("Cause: {reason}.");
         } else if !has_running_task {
             let mut nodes = findings
                 .iter()
-                .filter(|finding| finding.code == codes::NODE_UNREACHABLE);
+                .filter(|finding| finding.code == FindingCode::NodeUnreachable);
             let node = nodes
                 .find(|node| reason.starts_with(&format!("node {} is unreachable", node.subject)));
             let down = node.map(|node| {
-                Finding::fails(codes::SERVICE_STRANDED, service, "has no running task")
+                Finding::fails(FindingCode::ServiceStranded, service, "has no running task")
                     .caused_by(node)
             });
             findings.extend(down);

@@ -8,7 +8,8 @@ use std::collections::BTreeSet;
 use serde::{Deserialize, Serialize};
 use swarmer_core::model::event_code::{FAILURE_BEGAN, FAILURE_ENDED};
 use swarmer_core::model::{
-    Change, ClusterStatus, Event, Finding, NewEvent, Severity, Subject, duration,
+    Change, ClusterStatus, Event, Finding, FindingCode, FindingSubject, NewEvent, Severity,
+    Subject, duration,
 };
 use swarmer_core::state::{Record, State};
 
@@ -18,7 +19,6 @@ use super::maintenance::Maintenance;
 use super::message::{Kind, Message};
 use super::observation::Observation;
 use super::problems::{self, Key, SERVICE};
-use crate::codes;
 use crate::deploys::histories;
 use crate::deploys::verdict::{DeployResult, Verdicts};
 
@@ -79,8 +79,13 @@ impl Timeline {
         self.due.extend(self.hosts.observe(status));
         let mut failures = status.findings.clone();
         // The state has events of its own for an unreachable node.
-        let has_events =
-            |code: &str| [codes::NODE_UNREACHABLE, codes::WORKERS_UNREACHABLE].contains(&code);
+        let has_events = |code: &FindingCode| {
+            [
+                FindingCode::NodeUnreachable,
+                FindingCode::WorkersUnreachable,
+            ]
+            .contains(code)
+        };
         failures
             .retain(|finding| finding.severity == Severity::Fails && !has_events(&finding.code));
         for finding in &mut failures {
@@ -88,8 +93,8 @@ impl Timeline {
             finding.cause = None;
             finding.cost.clear();
             // Everybody may read events, and other evidence can quote a container long after its secrets are gone.
-            let is_node = status.member_named(&finding.subject).is_some();
-            if !is_node && finding.code != codes::OVERLAY_BLOCKED {
+            let is_node = status.member_named(&finding.subject.to_string()).is_some();
+            if !is_node && finding.code != FindingCode::OverlayBlocked {
                 finding.evidence.clear();
             }
         }
@@ -158,10 +163,10 @@ impl Leaderless {
 
 fn event(message: &Message, seen: &Observation) -> NewEvent {
     let name = &message.subject;
-    let finding = Finding::fails(&message.code, name, &message.problem);
+    let finding = Finding::fails(message.code.clone(), name, &message.problem);
     let subject = if seen.members.contains(name) {
         Subject::Node(name.clone())
-    } else if let Some(job) = name.strip_prefix("job ") {
+    } else if let FindingSubject::Job(job) = &finding.subject {
         Subject::Service(job.to_owned())
     } else if Key::of(&finding).topic == SERVICE {
         Subject::Service(name.clone())

@@ -3,135 +3,146 @@
 //! The keys that 0.3.0 stored came from the wording. Those findings keep their keys, so that an incident stays open
 //! during an upgrade or a downgrade. A newer finding needs no entry here: its code is its topic.
 
-use swarmer_core::model::{Finding, Severity};
+use swarmer_core::model::{Finding, FindingCode, Severity};
 
 use super::message::sentence;
 use super::problems::{AVAILABILITY, JOB, Level, SERVICE, VOTERS};
-use crate::codes::*;
 
 const DISK: &str = "has MiB left";
 
 /// The findings that share a topic, or whose level is not their severity. Failed backups and renewals are failures
 /// here, although status only warns.
-const LEVELS: &[(&str, &str, Level)] = &[
-    (NODE_PAUSED, AVAILABILITY, Level::Warning),
-    (NODE_IMAGES_MISSING, AVAILABILITY, Level::Failure),
-    (NODE_NOT_IN_SWARM_YET, AVAILABILITY, Level::Failure),
-    (NODE_NOT_MANAGER_YET, AVAILABILITY, Level::Failure),
-    (NODE_RESTARTING, AVAILABILITY, Level::Failure),
-    (NODE_STARTING, AVAILABILITY, Level::Failure),
-    (NODE_FLAPPING, AVAILABILITY, Level::Outage),
-    (NODE_UNREACHABLE, AVAILABILITY, Level::Outage),
-    (WORKERS_UNREACHABLE, AVAILABILITY, Level::Outage),
-    (OFFSITE_FAILED, "backup", Level::Failure),
-    (OFFSITE_LATE, "backup", Level::Failure),
-    (VOLUME_BACKUP_FAILED, "backup", Level::Failure),
-    (OFFSITE_TAKEN_OVER, "backup", Level::Outage),
-    (VOLUME_BACKUP_OVERDUE, "backup", Level::Outage),
-    (OFFSITE_DAMAGED, "damage", Level::Failure),
-    (REPOSITORY_DAMAGED, "damage", Level::Failure),
-    (JOB_FAILED, JOB, Level::Failure),
-    (NODE_CERTIFICATE_EXPIRING, "renewal", Level::Failure),
-    (NODE_CERTIFICATE_EXPIRED, "renewal", Level::Outage),
-    (SERVICE_CHECKS_FAILING, SERVICE, Level::Warning),
-    (SERVICE_NOT_ANSWERING, SERVICE, Level::Warning),
-    (SERVICE_TASKS_MISSING, SERVICE, Level::Failure),
-    (SERVICE_DOWN, SERVICE, Level::Outage),
-    (SERVICE_NO_TASKS, SERVICE, Level::Outage),
-    (VOTERS_MISSING, VOTERS, Level::Failure),
+const LEVELS: &[(FindingCode, &str, Level)] = &[
+    (FindingCode::NodePaused, AVAILABILITY, Level::Warning),
+    (FindingCode::NodeImagesMissing, AVAILABILITY, Level::Failure),
+    (FindingCode::NodeNotInSwarmYet, AVAILABILITY, Level::Failure),
+    (FindingCode::NodeNotManagerYet, AVAILABILITY, Level::Failure),
+    (FindingCode::NodeRestarting, AVAILABILITY, Level::Failure),
+    (FindingCode::NodeStarting, AVAILABILITY, Level::Failure),
+    (FindingCode::NodeFlapping, AVAILABILITY, Level::Outage),
+    (FindingCode::NodeUnreachable, AVAILABILITY, Level::Outage),
+    (FindingCode::WorkersUnreachable, AVAILABILITY, Level::Outage),
+    (FindingCode::OffsiteFailed, "backup", Level::Failure),
+    (FindingCode::OffsiteLate, "backup", Level::Failure),
+    (FindingCode::VolumeBackupFailed, "backup", Level::Failure),
+    (FindingCode::OffsiteTakenOver, "backup", Level::Outage),
+    (FindingCode::VolumeBackupOverdue, "backup", Level::Outage),
+    (FindingCode::OffsiteDamaged, "damage", Level::Failure),
+    (FindingCode::RepositoryDamaged, "damage", Level::Failure),
+    (FindingCode::JobFailed, JOB, Level::Failure),
+    (
+        FindingCode::NodeCertificateExpiring,
+        "renewal",
+        Level::Failure,
+    ),
+    (
+        FindingCode::NodeCertificateExpired,
+        "renewal",
+        Level::Outage,
+    ),
+    (FindingCode::ServiceChecksFailing, SERVICE, Level::Warning),
+    (FindingCode::ServiceNotAnswering, SERVICE, Level::Warning),
+    (FindingCode::ServiceTasksMissing, SERVICE, Level::Failure),
+    (FindingCode::ServiceDown, SERVICE, Level::Outage),
+    (FindingCode::ServiceNoTasks, SERVICE, Level::Outage),
+    (FindingCode::VotersMissing, VOTERS, Level::Failure),
 ];
 
 /// The same for the findings that 0.3.0 does not have. They share the topics of older findings.
-const NEWER_LEVELS: &[(&str, &str, Level)] = &[
-    (NODE_DISK_FILLING, DISK, Level::Failure),
-    (NODE_DISK_FULL, DISK, Level::Outage),
-    (SERVICE_CRASH_LOOP, SERVICE, Level::Failure),
-    (SERVICE_REQUESTS_FAILING, SERVICE, Level::Outage),
+const NEWER_LEVELS: &[(FindingCode, &str, Level)] = &[
+    (FindingCode::NodeDiskFilling, DISK, Level::Failure),
+    (FindingCode::NodeDiskFull, DISK, Level::Outage),
+    (FindingCode::ServiceCrashLoop, SERVICE, Level::Failure),
+    (FindingCode::ServiceRequestsFailing, SERVICE, Level::Outage),
 ];
 
 /// The topics of the other findings of 0.3.0. They are stored, so they do not follow a new wording.
-const TOPICS: &[(&str, &str)] = &[
-    (ALERT_TARGET_FAILED, "does not accept"),
-    (CA_NOT_VALID_YET, "is not valid"),
-    (CLUSTER_NO_LEADER, "has no leader"),
-    (CLUSTER_RECOVERED_ELSEWHERE, "was recovered on"),
-    (ENGINE_IN_OLD_SWARM, "has an engine"),
-    (ENGINE_NOT_ANSWERING, "has a Docker"),
-    (ENGINE_OUTSIDE_SWARM, "has an engine"),
-    (HEARTBEAT_FAILED, "does not reach"),
-    (JOB_INVALID, "cannot be scheduled"),
-    (JOB_SKIPPING_RUNS, "is skipping its"),
-    (NODE_CLOCK_WRONG, "has a clock"),
-    (NODE_CONTAINER_DNS_WRONG, "does not give"),
-    (NODE_DISK_LOW, DISK),
-    (NODE_DNS_NOT_LISTENING, "does not answer"),
-    (NODE_FIREWALL_BLOCKS_CONTAINERS, "has a firewall"),
-    (NODE_FIREWALL_BLOCKS_SWARM, "has a firewall"),
-    (NODE_FIREWALL_FAILED, "cannot apply its"),
-    (NODE_HOST_DNS_WRONG, "cannot resolve"),
-    (NODE_LEAVING, "is leaving the"),
-    (NODE_NOT_MEMBER, "is not a"),
-    (NODE_SWARM_PORT_UNREACHABLE, "cannot be reached"),
-    (OFFSITE_INCOMPLETE, "is incomplete"),
-    (OFFSITE_MAINTENANCE_FAILED, "could not be"),
-    (OFFSITE_REPAIRED, "was damaged and"),
-    (OFFSITE_SWARM_LOCKED, "cannot include the"),
-    (OLD_SERVERS_RUNNING, "was recovered without"),
-    (PROXY_CANNOT_FORWARD, "cannot forward requests"),
-    (PROXY_PORT_UNAVAILABLE, "cannot open port"),
-    (PROXY_STOPPED, "does not serve"),
-    (PROXY_UNREACHABLE, "cannot be reached"),
-    (REGISTRY_BUCKET_INCOMPLETE, "is missing some"),
-    (REGISTRY_IMAGES_LOST, "has lost images"),
-    (REGISTRY_SINGLE_REPLICA, "stores backups and"),
-    (REPOSITORY_CHECK_FAILED, "could not be"),
-    (REPOSITORY_CLEANUP_FAILED, "could not be"),
-    (REPOSITORY_REPAIRED, "was damaged and"),
-    (SERVICE_STRANDED, "has no running"),
-    (STORAGE_LIMIT_NEAR, "has used of"),
-    (SWARM_ADDRESS_OUTDATED, "is listed in"),
-    (SWARM_LOCKED, "has locked managers"),
-    (SWARM_NETWORKS_OVERLAP, "has networks that"),
-    (SWARM_NO_LEADER, "has no leader"),
-    (SWARM_SNAPSHOT_MISSING, "has no snapshot"),
-    (SWARM_SNAPSHOT_OUTDATED, "has changed since"),
-    (SWARM_SNAPSHOT_SINGLE, "has its latest"),
-    (VOLUME_ANONYMOUS, "is in an"),
-    (VOLUME_AWAITS_RESTORE, "has not been"),
-    (VOLUME_BACKUPS_THINNED, "has fewer backups"),
-    (VOLUME_BLOCKED, "be used"),
-    (VOLUME_CLEANUP_FAILED, "was not cleaned"),
-    (VOLUME_CONFLICT, "is pinned to"),
-    (VOLUME_EXCLUDES_MOUNT, "does not contain"),
-    (VOLUME_MOVE_FAILED, "was not moved"),
-    (VOLUME_NODE_LEFT, "was on which"),
-    (VOLUME_NODE_UNREACHABLE, "is unavailable"),
-    (VOLUME_NOT_MOUNTED, "is not mounted"),
-    (VOLUME_NOT_PINNED, "is on one"),
-    (VOLUME_PIN_FAILED, "was not pinned"),
-    (VOLUME_REPLACED, "was replaced on"),
-    (VOLUME_RESTORE_FAILED, "was not restored"),
-    (VOLUME_SHRUNK, "has suddenly shrunk"),
-    (VOLUME_STRAY_TASK, "is on but"),
-    (VOLUME_USED_UNSAFELY, "is used unsafely"),
-    (VOLUMES_AWAIT_UPGRADE, "are not fully"),
+const TOPICS: &[(FindingCode, &str)] = &[
+    (FindingCode::AlertTargetFailed, "does not accept"),
+    (FindingCode::CaNotValidYet, "is not valid"),
+    (FindingCode::ClusterNoLeader, "has no leader"),
+    (FindingCode::ClusterRecoveredElsewhere, "was recovered on"),
+    (FindingCode::EngineInOldSwarm, "has an engine"),
+    (FindingCode::EngineNotAnswering, "has a Docker"),
+    (FindingCode::EngineOutsideSwarm, "has an engine"),
+    (FindingCode::HeartbeatFailed, "does not reach"),
+    (FindingCode::JobInvalid, "cannot be scheduled"),
+    (FindingCode::JobSkippingRuns, "is skipping its"),
+    (FindingCode::NodeClockWrong, "has a clock"),
+    (FindingCode::NodeContainerDnsWrong, "does not give"),
+    (FindingCode::NodeDiskLow, DISK),
+    (FindingCode::NodeDnsNotListening, "does not answer"),
+    (FindingCode::NodeFirewallBlocksContainers, "has a firewall"),
+    (FindingCode::NodeFirewallBlocksSwarm, "has a firewall"),
+    (FindingCode::NodeFirewallFailed, "cannot apply its"),
+    (FindingCode::NodeHostDnsWrong, "cannot resolve"),
+    (FindingCode::NodeLeaving, "is leaving the"),
+    (FindingCode::NodeNotMember, "is not a"),
+    (FindingCode::NodeSwarmPortUnreachable, "cannot be reached"),
+    (FindingCode::OffsiteIncomplete, "is incomplete"),
+    (FindingCode::OffsiteMaintenanceFailed, "could not be"),
+    (FindingCode::OffsiteRepaired, "was damaged and"),
+    (FindingCode::OffsiteSwarmLocked, "cannot include the"),
+    (FindingCode::OldServersRunning, "was recovered without"),
+    (FindingCode::ProxyCannotForward, "cannot forward requests"),
+    (FindingCode::ProxyPortUnavailable, "cannot open port"),
+    (FindingCode::ProxyStopped, "does not serve"),
+    (FindingCode::ProxyUnreachable, "cannot be reached"),
+    (FindingCode::RegistryBucketIncomplete, "is missing some"),
+    (FindingCode::RegistryImagesLost, "has lost images"),
+    (FindingCode::RegistrySingleReplica, "stores backups and"),
+    (FindingCode::RepositoryCheckFailed, "could not be"),
+    (FindingCode::RepositoryCleanupFailed, "could not be"),
+    (FindingCode::RepositoryRepaired, "was damaged and"),
+    (FindingCode::ServiceStranded, "has no running"),
+    (FindingCode::StorageLimitNear, "has used of"),
+    (FindingCode::SwarmAddressOutdated, "is listed in"),
+    (FindingCode::SwarmLocked, "has locked managers"),
+    (FindingCode::SwarmNetworksOverlap, "has networks that"),
+    (FindingCode::SwarmNoLeader, "has no leader"),
+    (FindingCode::SwarmSnapshotMissing, "has no snapshot"),
+    (FindingCode::SwarmSnapshotOutdated, "has changed since"),
+    (FindingCode::SwarmSnapshotSingle, "has its latest"),
+    (FindingCode::VolumeAnonymous, "is in an"),
+    (FindingCode::VolumeAwaitsRestore, "has not been"),
+    (FindingCode::VolumeBackupsThinned, "has fewer backups"),
+    (FindingCode::VolumeBlocked, "be used"),
+    (FindingCode::VolumeCleanupFailed, "was not cleaned"),
+    (FindingCode::VolumeConflict, "is pinned to"),
+    (FindingCode::VolumeExcludesMount, "does not contain"),
+    (FindingCode::VolumeMoveFailed, "was not moved"),
+    (FindingCode::VolumeNodeLeft, "was on which"),
+    (FindingCode::VolumeNodeUnreachable, "is unavailable"),
+    (FindingCode::VolumeNotMounted, "is not mounted"),
+    (FindingCode::VolumeNotPinned, "is on one"),
+    (FindingCode::VolumePinFailed, "was not pinned"),
+    (FindingCode::VolumeReplaced, "was replaced on"),
+    (FindingCode::VolumeRestoreFailed, "was not restored"),
+    (FindingCode::VolumeShrunk, "has suddenly shrunk"),
+    (FindingCode::VolumeStrayTask, "is on but"),
+    (FindingCode::VolumeUsedUnsafely, "is used unsafely"),
+    (FindingCode::VolumesAwaitUpgrade, "are not fully"),
 ];
 
 /// The stored topics of these findings depend on an address, a node's name or a label's error, so they still come from
 /// the wording.
-const BY_WORDING: [&str; 3] = [NODE_RUNS_TWICE, PROXY_SITE_PROBLEM, SERVICE_WITHOUT_DATA];
+const BY_WORDING: [FindingCode; 3] = [
+    FindingCode::NodeRunsTwice,
+    FindingCode::ProxySiteProblem,
+    FindingCode::ServiceWithoutData,
+];
 
 pub(super) fn topic_and_level(finding: &Finding) -> (String, Level) {
-    let code = finding.code.as_str();
+    let code = &finding.code;
     let mut levels = LEVELS.iter().chain(NEWER_LEVELS);
-    let listed = levels.find(|(listed, ..)| *listed == code);
+    let listed = levels.find(|(listed, ..)| listed == code);
     if let Some((_, topic, level)) = listed {
         return ((*topic).to_owned(), *level);
     }
-    let topic = match TOPICS.iter().find(|(listed, _)| *listed == code) {
+    let topic = match TOPICS.iter().find(|(listed, _)| listed == code) {
         Some((_, topic)) => (*topic).to_owned(),
-        None if code.is_empty() || BY_WORDING.contains(&code) => first_words(&finding.problem),
-        None => sentence(code),
+        None if code.is_empty() || BY_WORDING.contains(code) => first_words(&finding.problem),
+        None => sentence(code.as_str()),
     };
     match finding.severity {
         Severity::Fails => (topic, Level::Failure),
@@ -170,15 +181,16 @@ mod tests {
             let mut finding =
                 json!({ "code": code, "severity": severity, "subject": "x", "problem": problem });
             assert_eq!(key(finding.clone()), expected, "{line}");
+            let code = FindingCode::from(code.to_owned());
             if !BY_WORDING.contains(&code) {
                 finding["problem"] = "is down in other words".into();
                 assert_eq!(key(finding), expected, "reworded: {line}");
             }
             seen.push(code);
         }
-        let listed = LEVELS.iter().map(|row| row.0);
-        for code in listed.chain(TOPICS.iter().map(|row| row.0)) {
-            assert!(seen.contains(&code), "{code} is not in released_keys.txt");
+        let listed = LEVELS.iter().map(|row| &row.0);
+        for code in listed.chain(TOPICS.iter().map(|row| &row.0)) {
+            assert!(seen.contains(code), "{code} is not in released_keys.txt");
         }
     }
 

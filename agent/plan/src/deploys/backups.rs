@@ -8,7 +8,7 @@ use swarmer_core::model::{duration, list};
 use super::History;
 use super::rollout::{Failure, RolloutStep};
 use super::verdict::Verdict;
-use crate::risks::BACKUP_FAILED;
+use crate::problem_code::ProblemCode;
 use crate::spec::pins::ServiceVolumes;
 use crate::spec::stack::Stack;
 use crate::stacks::stack_changes::{Act, ServiceChanges, StackPlan};
@@ -206,7 +206,8 @@ impl DeployBackup {
         let missing = (!missing.is_empty()).then(|| missing.join(", and of "));
         if let Some(missing) = missing.as_ref().filter(|_| !deploy.accepts_failed_backup) {
             self.stop_reason = Some(format!(
-                "no service was changed, because there is no backup of {missing}. To deploy without that backup, add --accept {BACKUP_FAILED}"
+                "no service was changed, because there is no backup of {missing}. To deploy without that backup, add --accept {}",
+                ProblemCode::BackupFailed
             ));
             return;
         }

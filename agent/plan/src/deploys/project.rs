@@ -10,6 +10,7 @@ use swarmer_core::model::REGISTRY_SERVICE;
 use swarmer_core::state::Record;
 
 use super::inputs::{Commit, ProjectInputs};
+use crate::problem_code::ProblemCode;
 use crate::spec::Spec;
 use crate::spec::choices::{Choices, ImageFacts};
 use crate::spec::image::ImageRef;
@@ -68,7 +69,7 @@ impl ProjectRecord {
             return false;
         }
         self.started = started.min(now);
-        let risks = plan.problems.iter().filter(|problem| problem.is_risk);
+        let risks = plan.problems.iter().filter(|problem| problem.is_risk());
         let room = MAX_ACCEPTED_RISKS.saturating_sub(self.accepted_risks.len());
         self.accepted_risks
             .extend(risks.filter_map(StackProblem::remembered_as).take(room));
@@ -257,7 +258,7 @@ impl Command {
                 "stack {stack} was made by `{other}`, which reads Compose files by other rules: keep using `{other}`, or check the plan and run `{self} --convert`"
             );
             plan.problems
-                .insert(0, StackProblem::failure("needs_convert", what));
+                .insert(0, StackProblem::failure(ProblemCode::NeedsConvert, what));
         }
     }
 }
@@ -317,17 +318,17 @@ pub fn orphan_problems(
         });
         let name = short(&old.name);
         match (shared, orphans.map(|orphans| orphans.contains(&old.name))) {
-            (Some((new, volume)), None) => Some(StackProblem::failure("volume_second_writer", format!(
+            (Some((new, volume)), None) => Some(StackProblem::failure(ProblemCode::VolumeSecondWriter, format!(
                 "service {name} is not in the file, but would keep writing to {volume} beside {new}: add --prune to remove {name} first, or label the volume with swarmer.shared"
             ))),
-            (Some((new, volume)), Some(true)) => Some(StackProblem::failure("volume_second_writer", format!(
+            (Some((new, volume)), Some(true)) => Some(StackProblem::failure(ProblemCode::VolumeSecondWriter, format!(
                 "service {name} is no longer in the project, but would keep writing to {volume} beside {new}: add --remove-orphans to remove {name} first"
             ))),
-            (Some((new, volume)), Some(false)) => Some(StackProblem::failure("volume_second_writer", format!(
+            (Some((new, volume)), Some(false)) => Some(StackProblem::failure(ProblemCode::VolumeSecondWriter, format!(
                 "service {name} is in an inactive profile, but would keep writing to {volume} beside {new}: activate its profile, or first run `swarmer scale {name}=0`"
             ))),
             (None, is_orphan) => (is_orphan == Some(true)).then(|| {
-                StackProblem::warning("service_orphaned", format!(
+                StackProblem::warning(ProblemCode::ServiceOrphaned, format!(
                     "service {name} is no longer in the project: add --remove-orphans to remove it"
                 ))
             }),

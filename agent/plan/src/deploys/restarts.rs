@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::Deploy;
 use super::verdict::Verdict;
+use crate::problem_code::ProblemCode;
 use crate::spec::Spec;
 use crate::spec::json::{container_spec, items, string};
 use crate::spec::pins::ServiceVolumes;
@@ -80,7 +81,7 @@ impl Restarts<'_> {
         for name in self.unedited.difference(&replaced) {
             let mut causes = stack.restarts_after.get(name).into_iter().flatten();
             plan.problems.extend(causes.find(|cause| replaced.contains(*cause)).map(|cause| {
-                StackProblem::warning("setting_deferred", format!(
+                StackProblem::warning(ProblemCode::SettingDeferred, format!(
                     "{name} has data, so it is not restarted after {cause}: earlier versions of Swarmer ignored `restart` in depends_on, which applies from the service's next change"
                 ))
             }));

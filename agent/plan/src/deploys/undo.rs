@@ -91,7 +91,7 @@ pub fn keep_databases(target: &mut Stack, mut running: Stack) -> BTreeSet<String
 
 /// Why a rollback with this plan must not start without a person. `kept` is the result of [`keep_databases`].
 pub fn objection(plan: &StackPlan, target: u64, kept: Option<&BTreeSet<String>>) -> Option<String> {
-    if let Some(problem) = plan.problems.iter().find(|problem| problem.fails) {
+    if let Some(problem) = plan.problems.iter().find(|problem| problem.fails()) {
         return Some(problem.what.clone());
     }
     if let Some(risk) = plan.risks().first() {
@@ -174,7 +174,7 @@ mod tests {
     use super::super::tests::deploy;
     use super::super::verdict::Verdict;
     use super::*;
-    use crate::risks::VALUE_REVERTED;
+    use crate::problem_code::ProblemCode;
     use crate::stacks::stack_changes::StackProblem;
 
     /// The second deploy changes a database, a job and a web service, and creates a cache.
@@ -244,7 +244,10 @@ mod tests {
     fn k1_an_automatic_rollback_accepts_no_risk() {
         let mut plan = StackPlan {
             made: vec!["network shop_default".to_owned()],
-            problems: vec![StackProblem::warning(VALUE_REVERTED, "Why.".to_owned())],
+            problems: vec![StackProblem::warning(
+                ProblemCode::ValueReverted,
+                "Why.".to_owned(),
+            )],
             ..StackPlan::default()
         };
         plan.mark_risks(false, &BTreeSet::new());

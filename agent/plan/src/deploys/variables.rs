@@ -14,14 +14,6 @@ use crate::spec::environment::Variables;
 
 /// By stack or pattern. A record is deleted with its last variable.
 pub const VARIABLES: Record<SealedVariables> = Record::new("variables/");
-/// The code of the warning that a change was only stored.
-pub const NOT_DEPLOYED: &str = "variables_not_deployed";
-/// The code of the warning that a deploy leaves a part of the change out.
-pub const PARTLY_DEPLOYED: &str = "variables_partly_deployed";
-/// The code of the warning that a deploy undoes what `docker service update` has changed in an environment.
-pub const UNDOES_DOCKER_CHANGE: &str = "docker_change_undone";
-/// The code of the warning that the stack does not exist, but one with a similar name does.
-pub const SIMILAR_STACK: &str = "stack_name_similar";
 /// For all names and values of a stack. Linux starts no program with a longer variable.
 const MAX_BYTES: usize = 128_000;
 

@@ -1,9 +1,8 @@
 //! Findings about the backups that exist: damaged repositories, failed maintenance, volumes that have shrunk, and
 //! backups that were deleted for lack of space.
 
-use swarmer_core::model::{ClusterStatus, Finding, duration, size};
+use swarmer_core::model::{ClusterStatus, Finding, FindingCode, FindingSubject, duration, size};
 
-use crate::codes;
 use crate::volumes::{BackupHealth, BackupSize, Failure, Shrinkage, backup_health};
 
 /// For how many milliseconds a repair or a thinning is reported.
@@ -34,7 +33,7 @@ fn with_cause(finding: Finding, failure: &Failure, now: u64) -> Finding {
 
 fn damage(name: &str, health: &BackupHealth, now: u64) -> Option<Finding> {
     if let Some(damage) = &health.damage {
-        let finding = Finding::fails(codes::REPOSITORY_DAMAGED, repository(name), "is damaged")
+        let finding = Finding::fails(FindingCode::RepositoryDamaged, repository(name), "is damaged")
             .set_apart(true)
             .cost("Its backups may not restore, including new ones.")
             .steps([
@@ -44,7 +43,7 @@ fn damage(name: &str, health: &BackupHealth, now: u64) -> Option<Finding> {
         return Some(with_cause(finding, damage, now));
     }
     let finding = Finding::warns(
-        codes::REPOSITORY_REPAIRED,
+        FindingCode::RepositoryRepaired,
         repository(name),
         "was damaged and has been repaired",
     );
@@ -74,7 +73,7 @@ fn maintenance(name: &str, health: &BackupHealth, now: u64) -> Vec<Finding> {
     let mut findings = Vec::new();
     if let Some(failure) = &health.check_failure {
         let finding = Finding::warns(
-            codes::REPOSITORY_CHECK_FAILED,
+            FindingCode::RepositoryCheckFailed,
             repository(name),
             "could not be verified",
         )
@@ -83,7 +82,7 @@ fn maintenance(name: &str, health: &BackupHealth, now: u64) -> Vec<Finding> {
     }
     if let Some(failure) = &health.cleanup_failure {
         let finding = Finding::warns(
-            codes::REPOSITORY_CLEANUP_FAILED,
+            FindingCode::RepositoryCleanupFailed,
             repository(name),
             "could not be cleaned up",
         )
@@ -96,7 +95,7 @@ fn maintenance(name: &str, health: &BackupHealth, now: u64) -> Vec<Finding> {
     {
         let deleted = thinned.deleted;
         let ago = duration::ago(now.saturating_sub(thinned.time));
-        let finding = Finding::warns(codes::VOLUME_BACKUPS_THINNED, format!("volume {name}"), "has fewer backups than usual")
+        let finding = Finding::warns(FindingCode::VolumeBackupsThinned, FindingSubject::Volume(name.to_owned()), "has fewer backups than usual")
             .evidence(format!(
                 "The repository's disk was nearly full {ago}. Backups deleted early: {deleted}."
             ))
@@ -109,7 +108,7 @@ fn maintenance(name: &str, health: &BackupHealth, now: u64) -> Vec<Finding> {
 }
 
 fn held_since_restore(name: &str) -> Finding {
-    Finding::warns(codes::VOLUME_BACKUPS_HELD, format!("volume {name}"), "has held backups from before the cluster was restored")
+    Finding::warns(FindingCode::VolumeBackupsHeld, FindingSubject::Volume(name.to_owned()), "has held backups from before the cluster was restored")
         .evidence("The off-site backup does not say which of them the lost cluster had held, so they do not expire.")
         .next(format!("`swarmer volume ls {name}` marks them. When you have checked the restored data, run `swarmer volume release {name}`."))
 }
@@ -117,7 +116,7 @@ fn held_since_restore(name: &str) -> Finding {
 fn shrinkage(held: &Shrinkage, now: u64) -> Finding {
     let name = &held.volume;
     if held.is_rollback {
-        return Finding::warns(codes::VOLUME_ROLLED_BACK, format!("volume {name}"), "has a held backup from before a rollback of its disk")
+        return Finding::warns(FindingCode::VolumeRolledBack, FindingSubject::Volume(name.to_owned()), "has a held backup from before a rollback of its disk")
             .evidence("The backup has writes that the rollback removed from the disk, so it does not expire.")
             .next(format!("`swarmer volume ls {name}` marks the backup. When you no longer need it, run `swarmer volume release {name}`."));
     }
@@ -126,7 +125,7 @@ fn shrinkage(held: &Shrinkage, now: u64) -> Finding {
         Some(files) => format!("{} in {files} files", size(backup.bytes)),
         None => size(backup.bytes),
     };
-    Finding::warns(codes::VOLUME_SHRUNK, format!("volume {name}"), "has suddenly shrunk")
+    Finding::warns(FindingCode::VolumeShrunk, FindingSubject::Volume(name.to_owned()), "has suddenly shrunk")
         .since(now.saturating_sub(held.after.time))
         .evidence(format!(
             "It went from {} to {} between two backups. The earlier backup is held: it does not expire.",

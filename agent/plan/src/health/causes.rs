@@ -25,7 +25,7 @@ pub(super) fn group_symptoms(status: &ClusterStatus, mut symptoms: Vec<Finding>)
             .members
             .iter()
             .filter(|member| member.is_unreachable());
-        let cause = match dead.find(|node| depends_on(&symptom.subject, node)) {
+        let cause = match dead.find(|node| depends_on(&symptom.subject.to_string(), node)) {
             Some(node) => Some(servers::unreachable(status, node)),
             None => {
                 let mut earlier = grouped.iter();

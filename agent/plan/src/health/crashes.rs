@@ -3,10 +3,9 @@
 
 use serde::{Deserialize, Serialize};
 use swarmer_core::model::duration::ago;
-use swarmer_core::model::{ClusterStatus, Fact, Finding, NewEvent, Subject};
+use swarmer_core::model::{ClusterStatus, Fact, Finding, FindingCode, NewEvent, Subject};
 use swarmer_core::state::Record;
 
-use crate::codes;
 use crate::deploys::exit_causes::{ExitCause, ExitCauses};
 use crate::spec::Task;
 use crate::spec::checksum::checksum;
@@ -258,7 +257,7 @@ pub(super) fn add_memory_kills(status: &ClusterStatus, findings: &mut Vec<Findin
         let evidence = format!("A container on {node} {} {}.", kill.problem(), ago(age));
         let mut own = findings
             .iter_mut()
-            .filter(|finding| finding.subject == *name)
+            .filter(|finding| finding.subject.is_named(name))
             .peekable();
         if own.peek().is_some() {
             own.for_each(|finding| {
@@ -268,7 +267,7 @@ pub(super) fn add_memory_kills(status: &ClusterStatus, findings: &mut Vec<Findin
             });
         } else if kill.is_confirmed {
             let finding =
-                Finding::warns(codes::SERVICE_OUT_OF_MEMORY, name, kill.problem()).since(age);
+                Finding::warns(FindingCode::ServiceOutOfMemory, name, kill.problem()).since(age);
             findings.push(finding.evidence(evidence).next(format!(
                 "Run `swarmer why {name}` to see its memory limit and the node's largest container."
             )));
@@ -381,7 +380,7 @@ mod tests {
             ..ClusterStatus::default()
         };
         let mut findings = vec![Finding::fails(
-            codes::SERVICE_CRASH_LOOP,
+            FindingCode::ServiceCrashLoop,
             "db",
             "keeps exiting",
         )];

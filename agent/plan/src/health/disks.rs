@@ -1,9 +1,11 @@
 //! Disks that are filling up, and container logs that have no limit.
 
-use swarmer_core::model::{ClusterStatus, Finding, MemberSummary, is_alive, list, size};
+use swarmer_core::model::{
+    ClusterStatus, Finding, FindingCode, MemberSummary, is_alive, list, size,
+};
 
 use crate::disks::{LOG_OPTIONS, LOW_DISKS, LowDisk, Usage};
-use crate::{codes, disk_limits, facts};
+use crate::{disk_limits, facts};
 
 /// The finding lists at most this many uses of the disk.
 const LISTED: usize = 5;
@@ -26,7 +28,7 @@ fn low_disk(member: &MemberSummary, disk: &LowDisk) -> Finding {
         problem = format!("{problem} for {path}");
     }
     let finding = if disk.is_full() {
-        Finding::fails(codes::NODE_DISK_FULL, name, problem)
+        Finding::fails(FindingCode::NodeDiskFull, name, problem)
             .cost("The disk is full. Containers cannot write, and deploys and backups on this node fail. The node recovers by itself when there is space again.")
     } else {
         let thinned = disk_limits::backups_low(disk.total) >> 20;
@@ -38,7 +40,7 @@ fn low_disk(member: &MemberSummary, disk: &LowDisk) -> Finding {
         } else {
             "When the disk is full, containers cannot write, and deploys and backups on this node fail.".to_owned()
         };
-        Finding::warns(codes::NODE_DISK_FILLING, name, problem).cost(cost)
+        Finding::warns(FindingCode::NodeDiskFilling, name, problem).cost(cost)
     };
     finding.evidence(usage(disk)).next(advice(name, disk))
 }
@@ -141,7 +143,7 @@ pub(super) fn explain_outage(finding: Finding, member: &MemberSummary) -> Findin
 fn unlimited_logs(nodes: &[&str]) -> Option<Finding> {
     (!nodes.is_empty()).then(|| {
         let problem = format!("has no size limit for container logs on {}", list(nodes));
-        Finding::warns(codes::LOGS_UNLIMITED, "Docker", problem)
+        Finding::warns(FindingCode::LogsUnlimited, "Docker", problem)
             .cost("A service that logs a lot fills the disk.")
             .steps([
                 format!("On one node at a time, add `\"log-opts\": {LOG_OPTIONS}` to /etc/docker/daemon.json."),
@@ -207,7 +209,7 @@ mod tests {
             let mut status = with_docker_disk(free);
             status.members[3].status = "failed".into();
             let finding = super::super::findings(&status).remove(0);
-            assert_eq!(finding.code, codes::NODE_UNREACHABLE);
+            assert_eq!(finding.code, FindingCode::NodeUnreachable);
             assert_eq!(finding.evidence.contains("disk is full"), is_named);
             assert_eq!(finding.next.contains("members remove"), !is_named);
         }

@@ -1,15 +1,15 @@
 //! Servers that still run the cluster's history from before a recovery, and rehearsed restores.
 
-use swarmer_core::model::{ClusterStatus, Finding, list};
+use swarmer_core::model::{ClusterStatus, Finding, FindingCode, FindingSubject, list};
 
-use crate::{codes, facts};
+use crate::facts;
 
 pub(super) fn findings(status: &ClusterStatus) -> Vec<Finding> {
     let mut findings = Vec::new();
     findings.extend(status.is_rehearsal.then(|| {
         Finding::warns(
-            codes::CLUSTER_IS_REHEARSAL,
-            "the cluster",
+            FindingCode::ClusterIsRehearsal,
+            FindingSubject::Cluster,
             "is the rehearsal of a restore",
         )
         .cost("It makes no outside backups, sends no alerts and orders no public certificates.")
@@ -20,7 +20,7 @@ pub(super) fn findings(status: &ClusterStatus) -> Vec<Finding> {
     if let Some(former) = former.filter(|names| !names.is_empty()) {
         let names = list(&Vec::from_iter(former.iter().map(String::as_str)));
         findings.push(
-            Finding::fails(codes::OLD_SERVERS_RUNNING, "the cluster", format!("was recovered without {names}, whose old agents still run"))
+            Finding::fails(FindingCode::OldServersRunning, FindingSubject::Cluster, format!("was recovered without {names}, whose old agents still run"))
                 .evidence("They answer with the cluster's state from before the recovery.")
                 .cost("If they have a quorum, they accept writes that this cluster never sees, and they may run your services a second time.")
                 .steps([
@@ -34,7 +34,7 @@ pub(super) fn findings(status: &ClusterStatus) -> Vec<Finding> {
     let mut reported = reported.map(|member| member.reported(facts::RECOVERED_ELSEWHERE));
     if let Some(by) = reported.find(|by| !by.is_empty()) {
         findings.push(
-            Finding::fails(codes::CLUSTER_RECOVERED_ELSEWHERE, "the cluster", format!("was recovered on {by} without these servers"))
+            Finding::fails(FindingCode::ClusterRecoveredElsewhere, FindingSubject::Cluster, format!("was recovered on {by} without these servers"))
                 .cost("The workers follow the recovered cluster. Writes to these servers do not reach it.")
                 .steps([
                     "Save what you need with `swarmer snapshot save`.",

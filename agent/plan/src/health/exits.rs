@@ -2,10 +2,9 @@
 //! and those in a crash loop, which run for most of the time.
 
 use serde::{Deserialize, Serialize};
-use swarmer_core::model::{ClusterStatus, Fact, Finding};
+use swarmer_core::model::{ClusterStatus, Fact, Finding, FindingCode};
 
 use super::is_heard;
-use crate::codes;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
@@ -34,7 +33,9 @@ pub(super) fn findings(status: &ClusterStatus, missing: &[Finding]) -> Vec<Findi
     let mut failed: Vec<FailedService> = failed.collect();
     failed.retain(|service| {
         service.kind != ExitKind::NotRestarted
-            || !missing.iter().any(|known| known.subject == service.service)
+            || !missing
+                .iter()
+                .any(|known| known.subject.is_named(&service.service))
     });
     // For a moment after an election, the old and the new leader of the Swarm both report.
     failed.sort_by(|left, other| left.service.cmp(&other.service));
@@ -47,20 +48,23 @@ fn finding(failed: &FailedService) -> Finding {
     let logs = format!("Run `swarmer logs {name}` to see why");
     let finding = match (failed.kind, failed.running) {
         (ExitKind::CrashLoop, _) => {
-            Finding::fails(codes::SERVICE_CRASH_LOOP, name, "keeps exiting").next(format!(
+            Finding::fails(FindingCode::ServiceCrashLoop, name, "keeps exiting").next(format!(
                 "{logs}, and `swarmer why {name}` to see the first crash."
             ))
         }
         // The deploy that has run the job reports its failure, and the previous release may work well.
         (ExitKind::JobFailed, _) => {
-            Finding::warns(codes::SERVICE_JOB_FAILED, name, "has not completed").next(format!(
+            Finding::warns(FindingCode::ServiceJobFailed, name, "has not completed").next(format!(
                 "{logs}. The next deploy that contains the job runs it again."
             ))
         }
         (ExitKind::NotRestarted, running) => {
             let (code, problem) = match running {
-                0 => (codes::SERVICE_NO_TASKS, "has stopped"),
-                _ => (codes::SERVICE_TASKS_MISSING, "has lost some of its tasks"),
+                0 => (FindingCode::ServiceNoTasks, "has stopped"),
+                _ => (
+                    FindingCode::ServiceTasksMissing,
+                    "has lost some of its tasks",
+                ),
             };
             Finding::fails(code, name, problem)
                 .cost("Its restart policy keeps Swarm from starting it again.")

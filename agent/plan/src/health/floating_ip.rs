@@ -3,9 +3,8 @@
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 
-use swarmer_core::model::{ClusterStatus, Finding, is_alive, list};
+use swarmer_core::model::{ClusterStatus, Finding, FindingCode, is_alive, list};
 
-use crate::codes;
 use crate::floating_ip::{FLOATING_IP, channel};
 
 const SEE_LOG: &str =
@@ -62,17 +61,17 @@ fn finding(address: Ipv4Addr, holders: &Holders<'_>) -> Option<Finding> {
     let subject = format!("the floating IP address {address}");
     Some(match &holders.names[..] {
         [] if !holders.is_proxy_on => {
-            Finding::warns(codes::FLOATING_IP_UNUSED, subject, "is not in use, because the proxy is off")
+            Finding::warns(FindingCode::FloatingIpUnused, subject, "is not in use, because the proxy is off")
                 .next("Run `swarmer proxy on`. Only a server with a healthy proxy holds the address.")
         }
-        [] if !holders.answers => Finding::fails(codes::FLOATING_IP_NOT_HELD, subject, "is held by no server")
+        [] if !holders.answers => Finding::fails(FindingCode::FloatingIpNotHeld, subject, "is held by no server")
             .cost("Visitors who use this address get no response.")
             .next(SEE_LOG),
         [] | [_] if holders.unable.is_empty() => return None,
-        [] | [_] => Finding::warns(codes::FLOATING_IP_STANDBY_MISSING, subject, format!("cannot move to {}", list(&holders.unable)))
+        [] | [_] => Finding::warns(FindingCode::FloatingIpStandbyMissing, subject, format!("cannot move to {}", list(&holders.unable)))
             .cost("If no other server can take the address, it is lost with its holder.")
             .next(SEE_LOG),
-        names => Finding::warns(codes::FLOATING_IP_HELD_TWICE, subject, format!("is held by {}", list(names)))
+        names => Finding::warns(FindingCode::FloatingIpHeldTwice, subject, format!("is held by {}", list(names)))
             .evidence("A firewall or the network probably drops these servers' VRRP messages. Or one of them has the address from another keepalived, or from its network settings.")
             .cost("Connections to the address break whenever its traffic changes the server.")
             .next(format!(
@@ -116,9 +115,9 @@ mod tests {
         for (held, answers, is_proxy_on, expected) in [
             (1, true, true, None),
             (0, true, true, None),
-            (0, false, true, Some(codes::FLOATING_IP_NOT_HELD)),
-            (0, false, false, Some(codes::FLOATING_IP_UNUSED)),
-            (2, true, true, Some(codes::FLOATING_IP_HELD_TWICE)),
+            (0, false, true, Some(FindingCode::FloatingIpNotHeld)),
+            (0, false, false, Some(FindingCode::FloatingIpUnused)),
+            (2, true, true, Some(FindingCode::FloatingIpHeldTwice)),
         ] {
             let mut status = whole();
             assert!(findings(&status).is_empty());
@@ -133,7 +132,7 @@ mod tests {
                 report(member, FLOATING_IP, &fact.to_string());
             }
             let found = findings(&status).pop().map(|finding| finding.code);
-            assert_eq!(found.as_deref(), expected, "{held} {answers}");
+            assert_eq!(found, expected, "{held} {answers}");
         }
     }
 }

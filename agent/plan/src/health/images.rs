@@ -1,8 +1,10 @@
 //! Findings about the replicas of images: servers or a bucket that lack some, and what a recovery has lost.
 
-use swarmer_core::model::{ClusterStatus, Finding, MemberSummary, is_alive};
+use swarmer_core::model::{
+    ClusterStatus, Finding, FindingCode, FindingSubject, MemberSummary, is_alive,
+};
 
-use crate::{codes, facts};
+use crate::facts;
 
 pub(super) fn findings(status: &ClusterStatus) -> Vec<Finding> {
     let alive = status.members.iter().filter(|member| is_alive(member));
@@ -29,7 +31,7 @@ fn refused_leave(server: &MemberSummary) -> Option<Finding> {
         .filter(|why| !why.is_empty())?;
     let name = server.name.as_str();
     let finding = Finding::warns(
-        codes::NODE_KEEPS_IMAGES,
+        FindingCode::NodeKeepsImages,
         name,
         "has not left, because it may have the only copy of an image or a volume backup",
     )
@@ -47,8 +49,8 @@ fn after_recovery(status: &ClusterStatus) -> Vec<Finding> {
     if leader.reported(facts::SINGLE_REPLICA) && status.expect != Some(1) {
         findings.push(
             Finding::warns(
-                codes::REGISTRY_SINGLE_REPLICA,
-                "the cluster",
+                FindingCode::RegistrySingleReplica,
+                FindingSubject::Cluster,
                 "stores images, backups and deploys on only one server",
             )
             .evidence("No second server has joined since the cluster was recovered.")
@@ -60,7 +62,7 @@ fn after_recovery(status: &ClusterStatus) -> Vec<Finding> {
     if !lost.is_empty() {
         findings.push(
             Finding::warns(
-                codes::REGISTRY_IMAGES_LOST,
+                FindingCode::RegistryImagesLost,
                 "the registry",
                 "has lost images",
             )
@@ -74,7 +76,7 @@ fn after_recovery(status: &ClusterStatus) -> Vec<Finding> {
 
 fn copies(status: &ClusterStatus, server: &MemberSummary) -> Finding {
     let finding = Finding::fails(
-        codes::NODE_IMAGES_MISSING,
+        FindingCode::NodeImagesMissing,
         &server.name,
         "does not have all images yet",
     );
@@ -96,7 +98,7 @@ fn bucket(status: &ClusterStatus) -> Option<Finding> {
     let leader = status.members.iter().find(|member| member.leader)?;
     let why = leader.reported(facts::IMAGES_BUCKET);
     let finding = Finding::warns(
-        codes::REGISTRY_BUCKET_INCOMPLETE,
+        FindingCode::RegistryBucketIncomplete,
         "the registry's bucket",
         "is missing some images",
     );

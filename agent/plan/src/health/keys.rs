@@ -1,8 +1,8 @@
 //! Warnings about the cluster's CA and its tokens.
 
-use swarmer_core::model::{ClusterStatus, Finding, list};
+use swarmer_core::model::{ClusterStatus, Finding, FindingCode, list};
 
-use crate::{codes, facts};
+use crate::facts;
 
 const DAY: u64 = 86_400_000;
 
@@ -15,7 +15,7 @@ pub fn deployer_can_write(status: &ClusterStatus) -> Option<Finding> {
     let nodes: Vec<&str> = open.map(|member| member.name.as_str()).collect();
     (!nodes.is_empty()).then(|| {
         let problem = format!("can overwrite all keys and register any service through its containers, because of `http.containers: full` on {}", list(&nodes));
-        Finding::warns(codes::DEPLOYER_CAN_WRITE_KEYS, "a deployer token", problem)
+        Finding::warns(FindingCode::DeployerCanWriteKeys, "a deployer token", problem)
             .next("Give the services that need to write the label `swarmer.api: full`, and remove that setting.")
     })
 }
@@ -32,13 +32,13 @@ pub(super) fn findings(status: &ClusterStatus) -> impl Iterator<Item = Finding> 
         };
         let cost = "Docker and browsers reject the certificates of an expired CA, including the registry's.";
         let next = "Move the cluster to reinstalled hosts with `swarmer restore --new-keys`, which creates a new CA.";
-        Finding::warns(codes::CA_EXPIRING, "the cluster's CA", problem)
+        Finding::warns(FindingCode::CaExpiring, "the cluster's CA", problem)
             .cost(cost)
             .next(next)
     });
     let login = status.revoked_with_login.as_ref().map(|id| {
         Finding::warns(
-            codes::TOKEN_STILL_LOGS_IN,
+            FindingCode::TokenStillLogsIn,
             format!("token {id}"),
             "was revoked, but its operator login is still valid",
         )

@@ -1,8 +1,6 @@
 //! How full the state is.
 
-use swarmer_core::model::{Amount, ClusterStatus, Finding, Resource};
-
-use crate::codes;
+use swarmer_core::model::{Amount, ClusterStatus, Finding, FindingCode, FindingSubject, Resource};
 
 /// From here on, in percent, there is still time to act.
 const WARNS: u64 = 80;
@@ -27,7 +25,7 @@ fn full(resource: Resource, stored: Amount, limit: Amount) -> Option<Finding> {
     }
     let problem = format!("has used {used} % of its storage limit for {resource}");
     Some(
-        Finding::warns(codes::STORAGE_LIMIT_NEAR, "the cluster", problem)
+        Finding::warns(FindingCode::StorageLimitNear, FindingSubject::Cluster, problem)
             .evidence(format!(
                 "Stored {resource}: {stored}. The limit is {limit}."
             ))

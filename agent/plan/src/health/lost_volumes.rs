@@ -3,10 +3,9 @@
 
 use std::collections::BTreeSet;
 
-use swarmer_core::model::{ClusterStatus, Finding, duration, list};
+use swarmer_core::model::{ClusterStatus, Finding, FindingCode, FindingSubject, duration, list};
 
 use super::{replication, servers};
-use crate::codes;
 use crate::stacks::stack_changes::name_in_file;
 use crate::volumes::{Summary, pinned};
 
@@ -44,11 +43,11 @@ pub fn explain_lost_volumes(
     applications: impl FnOnce() -> Applications,
 ) {
     let codes = [
-        codes::NODE_UNREACHABLE,
-        codes::WORKERS_UNREACHABLE,
-        codes::VOLUME_NODE_LEFT,
+        FindingCode::NodeUnreachable,
+        FindingCode::WorkersUnreachable,
+        FindingCode::VolumeNodeLeft,
     ];
-    let is_about_loss = |finding: &Finding| codes.contains(&finding.code.as_str());
+    let is_about_loss = |finding: &Finding| codes.contains(&finding.code);
     if !status.findings.iter().any(is_about_loss) {
         return;
     }
@@ -59,17 +58,19 @@ pub fn explain_lost_volumes(
         let is_lost = |volume: &&Summary| {
             let mut members = status.members.iter();
             let owner = members.find(|member| Some(member.id) == volume.node);
-            match (finding.code.as_str(), owner) {
-                (codes::VOLUME_NODE_LEFT, _) => {
-                    finding.subject.strip_prefix("volume ") == Some(volume.name.as_str())
+            match (&finding.code, owner) {
+                (FindingCode::VolumeNodeLeft, _) => {
+                    finding.subject == FindingSubject::Volume(volume.name.clone())
                 }
                 (_, None) => false,
-                (codes::NODE_UNREACHABLE, Some(owner)) => owner.name == finding.subject,
+                (FindingCode::NodeUnreachable, Some(owner)) => {
+                    finding.subject.is_named(&owner.name)
+                }
                 (_, Some(owner)) => !owner.is_server() && owner.is_unreachable(),
             }
         };
         let lost: Vec<&Summary> = all.iter().filter(is_lost).collect();
-        if finding.code != codes::VOLUME_NODE_LEFT {
+        if finding.code != FindingCode::VolumeNodeLeft {
             append(&mut finding.cost, &describe_backups(&lost, status.time));
         }
         let urls = applications.urls_of(&lost);
@@ -80,11 +81,12 @@ pub fn explain_lost_volumes(
             );
         }
         let mut steps = finding.advice();
-        let removal = steps.pop_if(|step| *step == servers::removal_step(&finding.subject));
+        let removal =
+            steps.pop_if(|step| *step == servers::removal_step(&finding.subject.to_string()));
         let mut restorable = Vec::new();
         for volume in lost {
             match replication::promotion(status, volume) {
-                Some(_) if finding.code == codes::VOLUME_NODE_LEFT => {}
+                Some(_) if finding.code == FindingCode::VolumeNodeLeft => {}
                 Some(promotion) => steps.push(promotion),
                 None => restorable.extend(volume.newest.as_ref().map(|_| volume)),
             }
@@ -152,7 +154,7 @@ mod tests {
     use super::*;
 
     /// The finding with this code, after `change` has happened to w1, which has the volumes of the stack `shop`.
-    fn explained(code: &str, change: fn(&mut ClusterStatus)) -> Finding {
+    fn explained(code: FindingCode, change: fn(&mut ClusterStatus)) -> Finding {
         let mut status = whole();
         let node = NodeId::from_u128(7);
         status.members[3].id = node;
@@ -180,7 +182,7 @@ mod tests {
 
     #[test]
     fn the_finding_about_a_dead_node_names_the_backups_the_urls_and_the_command() {
-        let dead = explained(codes::NODE_UNREACHABLE, |status| {
+        let dead = explained(FindingCode::NodeUnreachable, |status| {
             status.members[3].status = "failed".into()
         });
         assert_eq!(
@@ -194,11 +196,11 @@ mod tests {
             assert!(step.contains(command), "{step}");
         }
         assert_eq!(dead.next, dead.steps.join(" "));
-        let volume = explained(codes::VOLUME_NODE_UNREACHABLE, |status| {
+        let volume = explained(FindingCode::VolumeNodeUnreachable, |status| {
             status.members[3].status = "failed".into()
         });
         assert!(volume.steps.is_empty() && volume.next.contains("is 20 s old"));
-        let removed = explained(codes::VOLUME_NODE_LEFT, |status| {
+        let removed = explained(FindingCode::VolumeNodeLeft, |status| {
             drop(status.members.remove(3))
         });
         assert!(removed.cost.contains("affect https://shop_web until"));
@@ -209,7 +211,7 @@ mod tests {
                     .contains("`swarmer volume restore --from-node w1`")
             );
         }
-        let other = explained(codes::NODE_UNREACHABLE, |status| {
+        let other = explained(FindingCode::NodeUnreachable, |status| {
             status.members[4].status = "failed".into()
         });
         assert!(other.cost.is_empty() && !other.next.contains("restore"));

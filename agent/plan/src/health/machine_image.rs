@@ -1,8 +1,10 @@
 //! Warns about old machine images, and about user data that an image has rejected.
 
-use swarmer_core::model::{ClusterStatus, Finding, MemberSummary, is_alive, list};
+use swarmer_core::model::{
+    ClusterStatus, Finding, FindingCode, FindingSubject, MemberSummary, is_alive, list,
+};
 
-use crate::{codes, facts};
+use crate::facts;
 
 const MAX_AGE_DAYS: u64 = 90;
 const SECONDS_PER_DAY: u64 = 24 * 3600;
@@ -17,7 +19,7 @@ fn invalid_user_data(member: &MemberSummary) -> Option<Finding> {
     let error = member.reported(facts::USER_DATA_ERROR);
     (!error.is_empty()).then(|| {
         Finding::warns(
-            codes::NODE_USER_DATA_INVALID,
+            FindingCode::NodeUserDataInvalid,
             &member.name,
             "has invalid user data",
         )
@@ -36,7 +38,7 @@ fn old_images(status: &ClusterStatus) -> Option<Finding> {
     let names: Vec<&str> = old.map(|member| member.name.as_str()).collect();
     (!names.is_empty()).then(|| {
         let problem = format!("runs a machine image that is older than {MAX_AGE_DAYS} days");
-        Finding::warns(codes::MACHINE_IMAGE_OLD, "the cluster", problem)
+        Finding::warns(FindingCode::MachineImageOld, FindingSubject::Cluster, problem)
             .evidence(format!("The image is on {}.", list(&names)))
             .cost("It lacks the security updates since it was built.")
             .next("Download or build a new image, and replace the machines or their root disks with `swarmer upgrade`.")

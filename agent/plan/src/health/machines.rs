@@ -1,9 +1,9 @@
 //! Clocks, certificates, firewalls and leftover drains of the reachable nodes.
 
 use swarmer_core::model::duration::age;
-use swarmer_core::model::{ClusterStatus, Finding, MemberSummary, is_alive};
+use swarmer_core::model::{ClusterStatus, Finding, FindingCode, MemberSummary, is_alive};
 
-use crate::{codes, facts};
+use crate::facts;
 
 /// A larger clock offset causes a warning, in milliseconds.
 const CLOCK_WARNS: u64 = 5_000;
@@ -47,9 +47,9 @@ fn clock(member: &MemberSummary, usual: i64) -> Option<Finding> {
     let direction = if wrong > 0 { "ahead" } else { "behind" };
     let problem = format!("has a clock that is {} {direction}", age(by));
     let finding = if by < CLOCK_FAILS {
-        Finding::warns(codes::NODE_CLOCK_WRONG, &member.name, problem)
+        Finding::warns(FindingCode::NodeClockWrong, &member.name, problem)
     } else {
-        Finding::fails(codes::NODE_CLOCK_WRONG, &member.name, problem)
+        Finding::fails(FindingCode::NodeClockWrong, &member.name, problem)
             .cost("The node may reject valid certificates as expired or not yet valid.")
     };
     Some(finding.next(
@@ -64,7 +64,7 @@ fn authority(status: &ClusterStatus) -> Option<Finding> {
     let left = begins.saturating_mul(1000).saturating_sub(status.time);
     (left > 0 && status.time > 0).then(|| {
         let problem = format!("is not valid yet: it becomes valid in {}", age(left));
-        Finding::warns(codes::CA_NOT_VALID_YET, "the cluster's CA", problem)
+        Finding::warns(FindingCode::CaNotValidYet, "the cluster's CA", problem)
             .evidence("The clock of the machine that created the CA was ahead.")
             .cost("Until then, programs that check the CA's validity period reject the cluster's certificates. The agents are not affected.")
             .steps([
@@ -78,7 +78,7 @@ fn authority(status: &ClusterStatus) -> Option<Finding> {
 fn firewall(member: &MemberSummary) -> Option<Finding> {
     let error = member.reported(facts::FIREWALL_ERROR);
     (!error.is_empty()).then(|| {
-        Finding::fails(codes::NODE_FIREWALL_FAILED, &member.name, "cannot apply its firewall rules")
+        Finding::fails(FindingCode::NodeFirewallFailed, &member.name, "cannot apply its firewall rules")
             .evidence(error)
             .cost("The node's members-only ports may be open to everyone, or closed to new members.")
             .next("Fix the cause, or set `firewall: { enabled: false }` in the node's swarmer.yaml and restart its agent.")
@@ -98,14 +98,14 @@ fn certificate(member: &MemberSummary, now: u64) -> Option<Finding> {
     );
     Some(if left == 0 {
         Finding::fails(
-            codes::NODE_CERTIFICATE_EXPIRED,
+            FindingCode::NodeCertificateExpired,
             &member.name,
             "has an expired certificate",
         )
         .next(next)
     } else {
         let problem = format!("has a certificate that expires in {}", age(left));
-        let finding = Finding::warns(codes::NODE_CERTIFICATE_EXPIRING, &member.name, problem);
+        let finding = Finding::warns(FindingCode::NodeCertificateExpiring, &member.name, problem);
         finding
             .evidence("The certificate should have been renewed by now.")
             .next(next)
@@ -130,7 +130,7 @@ fn left_drained(status: &ClusterStatus, member: &MemberSummary) -> Option<Findin
     } else {
         return None;
     };
-    let finding = Finding::warns(codes::NODE_LEFT_DRAINED, name, problem);
+    let finding = Finding::warns(FindingCode::NodeLeftDrained, name, problem);
     Some(finding.cost("The node runs no tasks.").next(next))
 }
 
@@ -147,7 +147,7 @@ mod tests {
         let [finding] = &findings(&status)[..] else {
             panic!("{:?}", findings(&status));
         };
-        assert_eq!(finding.code, codes::NODE_LEFT_DRAINED);
+        assert_eq!(finding.code, FindingCode::NodeLeftDrained);
         assert!(
             finding.next.contains("`swarmer leave w1`") && finding.next.contains("active abc`")
         );

@@ -38,9 +38,9 @@ pub mod zone;
 
 use std::time::Duration;
 
-use swarmer_core::model::{ClusterStatus, Finding, MemberSummary, Severity, is_alive};
-
-use crate::codes;
+use swarmer_core::model::{
+    ClusterStatus, Finding, FindingCode, FindingSubject, MemberSummary, Severity, is_alive,
+};
 
 pub use causes::by_cause;
 pub use exits::{ExitKind, FailedService, SWARM_EXITS};
@@ -106,8 +106,8 @@ pub fn missing_machines(status: &ClusterStatus, expected: usize) -> Option<Findi
     let alive = alive.count();
     (alive < expected).then(|| {
         Finding::fails(
-            codes::NODES_MISSING,
-            "the cluster",
+            FindingCode::NodesMissing,
+            FindingSubject::Cluster,
             format!("has {alive} of {expected} machines"),
         )
         .next("Start the missing machines, or wait until they have joined.")

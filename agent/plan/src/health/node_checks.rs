@@ -3,13 +3,15 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
-use swarmer_core::model::{ClusterStatus, Finding, MemberSummary, NodeId, is_alive, list};
+use swarmer_core::model::{
+    ClusterStatus, Finding, FindingCode, MemberSummary, NodeId, is_alive, list,
+};
 
+use crate::facts;
 use crate::node_checks::{
     Bridge, DnsSource, EngineDns, Firewall, HOST_PROBLEMS, Port, Problem, registry_names,
 };
 use crate::spec::swarm::EngineRole;
-use crate::{codes, facts};
 
 /// A fix lists at most this many addresses. In a larger cluster it has a placeholder for the nodes' network.
 const MAX_ADDRESSES: usize = 10;
@@ -69,7 +71,7 @@ fn host_setting(
         Problem::RegistryProxied => registry_proxied(status, name),
         Problem::ContainerDns { found, agent } => container_dns(name, found, agent),
         Problem::NotListening { address } => Finding::warns(
-            codes::NODE_DNS_NOT_LISTENING,
+            FindingCode::NodeDnsNotListening,
             name,
             format!("does not answer its containers' DNS queries at {address}"),
         )
@@ -85,7 +87,7 @@ fn host_dns(status: &ClusterStatus, node: &MemberSummary) -> Finding {
     let stack = &status.stack;
     let dc = &status.dc;
     let line = format!("{} {}", node.address, registry_names(stack, dc).join(" "));
-    Finding::warns(codes::NODE_HOST_DNS_WRONG, name, format!("cannot resolve registry.service.{dc}.{stack}"))
+    Finding::warns(FindingCode::NodeHostDnsWrong, name, format!("cannot resolve registry.service.{dc}.{stack}"))
         .evidence("The name is not in /etc/hosts, and the host's resolver does not ask the agent.")
         .cost("Docker on this node cannot pull images from the cluster's registry, so tasks that need them do not start.")
         .next(format!("Run this on {name}: `echo '{line}' >>/etc/hosts`"))
@@ -93,7 +95,7 @@ fn host_dns(status: &ClusterStatus, node: &MemberSummary) -> Finding {
 
 fn registry_proxied(status: &ClusterStatus, name: &str) -> Finding {
     let [registry, ..] = registry_names(&status.stack, &status.dc);
-    Finding::warns(codes::NODE_REGISTRY_PROXIED, name, "sends its requests for the cluster's registry to an HTTP proxy")
+    Finding::warns(FindingCode::NodeRegistryProxied, name, "sends its requests for the cluster's registry to an HTTP proxy")
         .evidence(format!("Docker has a proxy, and its NO_PROXY does not cover {registry}."))
         .cost("Docker on this node cannot push or pull the cluster's images, so builds fail and tasks may not start.")
         .steps([
@@ -128,7 +130,7 @@ fn container_dns(name: &str, found: EngineDns, agent: IpAddr) -> Finding {
         }
     };
     Finding::warns(
-        codes::NODE_CONTAINER_DNS_WRONG,
+        FindingCode::NodeContainerDnsWrong,
         name,
         "does not give its containers the cluster's DNS",
     )
@@ -172,14 +174,18 @@ fn blocked_bridges(node: &MemberSummary, problems: &[Problem]) -> Option<Finding
     let bridges = Vec::from_iter(bridges);
     let problem = format!("has a firewall that keeps its containers from {what}");
     Some(
-        Finding::warns(codes::NODE_FIREWALL_BLOCKS_CONTAINERS, &node.name, problem)
-            .evidence(format!(
-                "{} drops their packets on {}.",
-                program(firewall),
-                list(&bridges)
-            ))
-            .cost(cost)
-            .next(run(node, firewall, &commands.join(" && "))),
+        Finding::warns(
+            FindingCode::NodeFirewallBlocksContainers,
+            &node.name,
+            problem,
+        )
+        .evidence(format!(
+            "{} drops their packets on {}.",
+            program(firewall),
+            list(&bridges)
+        ))
+        .cost(cost)
+        .next(run(node, firewall, &commands.join(" && "))),
     )
 }
 
@@ -235,7 +241,7 @@ fn blocked_ports(
     let names: Vec<&str> = names.iter().map(String::as_str).collect();
     Some(
         Finding::warns(
-            codes::NODE_FIREWALL_BLOCKS_SWARM,
+            FindingCode::NodeFirewallBlocksSwarm,
             &node.name,
             "has a firewall that blocks ports of the Swarm",
         )
@@ -257,7 +263,7 @@ fn unreachable_port(node: &MemberSummary, port: u16, from: &[&str]) -> Finding {
     let name = &node.name;
     let address = &node.address;
     let port = Port::Tcp(port);
-    Finding::warns(codes::NODE_SWARM_PORT_UNREACHABLE, name, format!("cannot be reached on the Swarm's port {port}"))
+    Finding::warns(FindingCode::NodeSwarmPortUnreachable, name, format!("cannot be reached on the Swarm's port {port}"))
         .evidence(format!(
             "Connections from {} to this port get no answer, although connections to the agent do.",
             list(from)
@@ -377,7 +383,7 @@ mod tests {
                 panic!("{:#?}", status.findings)
             };
             assert!(
-                finding.subject == "w1" && finding.next.contains(fix),
+                finding.subject.is_named("w1") && finding.next.contains(fix),
                 "{finding:#?}"
             );
             assert_eq!(upgrade_blockers(&status), []);

@@ -1,9 +1,8 @@
 //! Findings about the off-site backup, and the line of `swarmer status` on backups. The findings are warnings, so
 //! they never block an upgrade.
 
-use swarmer_core::model::{ClusterStatus, Finding, duration};
+use swarmer_core::model::{ClusterStatus, Finding, FindingCode, duration};
 
-use crate::codes;
 use crate::offsite::{Summary, summary};
 use crate::volumes::{Failure, pinned};
 
@@ -49,7 +48,7 @@ pub(super) fn findings(status: &ClusterStatus) -> Vec<Finding> {
 
 fn needs_repository() -> Finding {
     Finding::warns(
-        codes::OFFSITE_NEEDS_REPOSITORY,
+        FindingCode::OffsiteNeedsRepository,
         SUBJECT,
         "has stopped, because the cluster has new keys",
     )
@@ -59,7 +58,7 @@ fn needs_repository() -> Finding {
 
 fn findings_of(offsite: &Summary, is_locked: bool, now: u64) -> Vec<Finding> {
     let health = &offsite.health;
-    let warn = |code: &str, problem: &str, failure: &Failure| {
+    let warn = |code: FindingCode, problem: &str, failure: &Failure| {
         Finding::warns(code, SUBJECT, problem)
             .since(now.saturating_sub(failure.time))
             .evidence(format!("{}.", failure.why))
@@ -77,20 +76,20 @@ fn findings_of(offsite: &Summary, is_locked: bool, now: u64) -> Vec<Finding> {
     let mut findings = Vec::new();
     findings.extend(match &health.failure {
         Some(failure) if health.taken_over => Some(
-            warn(codes::OFFSITE_TAKEN_OVER, "has stopped, because its repository was taken over", failure)
+            warn(FindingCode::OffsiteTakenOver, "has stopped, because its repository was taken over", failure)
                 .cost("This cluster is not backed up off-site.")
                 .next("If this cluster was replaced, shut it down. Otherwise run `swarmer backup to URL` with a new address."),
         ),
-        Some(failure) => Some(warn(codes::OFFSITE_FAILED, "fails", failure).cost(cost).next(RETRY)),
+        Some(failure) => Some(warn(FindingCode::OffsiteFailed, "fails", failure).cost(cost).next(RETRY)),
         None => is_late.then(|| {
-            Finding::warns(codes::OFFSITE_LATE, SUBJECT, "is late")
+            Finding::warns(FindingCode::OffsiteLate, SUBJECT, "is late")
                 .cost(cost)
                 .next("Run `swarmer backup now` to see why.")
         }),
     });
     if is_locked {
         let finding = Finding::warns(
-            codes::OFFSITE_SWARM_LOCKED,
+            FindingCode::OffsiteSwarmLocked,
             SUBJECT,
             "cannot include the Swarm, which is autolocked",
         )
@@ -102,12 +101,12 @@ fn findings_of(offsite: &Summary, is_locked: bool, now: u64) -> Vec<Finding> {
         findings.push(finding);
     }
     if !health.gaps.is_empty() {
-        let finding = Finding::warns(codes::OFFSITE_INCOMPLETE, SUBJECT, "is incomplete");
+        let finding = Finding::warns(FindingCode::OffsiteIncomplete, SUBJECT, "is incomplete");
         findings.push(finding.evidence(health.gaps.join(" ")).next(RETRY));
     }
     let repaired = health.repaired.as_ref();
     if let Some(damage) = &health.damage {
-        let finding = warn(codes::OFFSITE_DAMAGED, "is damaged", damage)
+        let finding = warn(FindingCode::OffsiteDamaged, "is damaged", damage)
             .cost("Its backups may not restore, including new ones.")
             .steps([
                 "`swarmer backup now` tries to repair it.",
@@ -118,7 +117,7 @@ fn findings_of(offsite: &Summary, is_locked: bool, now: u64) -> Vec<Finding> {
         repaired.filter(|repair| now.abs_diff(repair.time) < REPORTED_FOR)
     {
         let finding = warn(
-            codes::OFFSITE_REPAIRED,
+            FindingCode::OffsiteRepaired,
             "was damaged and has been repaired",
             repaired,
         )
@@ -127,7 +126,7 @@ fn findings_of(offsite: &Summary, is_locked: bool, now: u64) -> Vec<Finding> {
     }
     if let Some(failure) = &health.maintenance_failure {
         let finding = warn(
-            codes::OFFSITE_MAINTENANCE_FAILED,
+            FindingCode::OffsiteMaintenanceFailed,
             "could not be verified or cleaned up",
             failure,
         )

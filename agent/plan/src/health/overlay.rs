@@ -3,10 +3,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use swarmer_core::model::{ClusterStatus, Finding, MemberSummary, is_alive, list};
+use swarmer_core::model::{ClusterStatus, Finding, FindingCode, MemberSummary, is_alive, list};
 
 use super::node_checks::is_in_swarm;
-use crate::codes;
 use crate::network::encryption::{MATCH_ENGINES, MTU, incompatible_engines};
 use crate::network::probes::{OVERLAY_PROBES, Probe, ProbeReport, SMALL};
 use crate::node_checks::{HOST_PROBLEMS, Port, Problem};
@@ -101,7 +100,7 @@ fn blocked(paths: &[Path<'_>], port: u16) -> Option<Finding> {
         .filter(|path| path.lost.contains(&Probe::Vxlan(SMALL)));
     let closed = name(closed.filter(|path| !is_explained(path.to)))?;
     Some(
-        Finding::fails(codes::OVERLAY_BLOCKED, SUBJECT, format!("is blocked on port {port}/udp"))
+        Finding::fails(FindingCode::OverlayBlocked, SUBJECT, format!("is blocked on port {port}/udp"))
             .evidence(format!("VXLAN packets do not arrive {closed}, although the agents reach each other."))
             .cost(CUT_OFF)
             .next(format!(
@@ -113,7 +112,7 @@ fn blocked(paths: &[Path<'_>], port: u16) -> Option<Finding> {
 fn esp_blocked(paths: &[Path<'_>]) -> Option<Finding> {
     let closed = name(paths.iter().filter(|path| path.lost.contains(&Probe::Esp)))?;
     Some(
-        Finding::fails(codes::OVERLAY_ESP_BLOCKED, SUBJECT, "cannot carry encrypted traffic")
+        Finding::fails(FindingCode::OverlayEspBlocked, SUBJECT, "cannot carry encrypted traffic")
             .evidence(format!("ESP packets do not arrive {closed}."))
             .cost(CUT_OFF)
             .next("Allow IP protocol 50 (ESP) between all nodes, in your provider's firewall or security group, and in the hosts' own rules."),
@@ -146,7 +145,7 @@ fn loses_large_packets(paths: &[Path<'_>], smallest: u32) -> Option<Finding> {
         works => format!("to {works}, which works,"),
     };
     Some(
-        Finding::fails(codes::OVERLAY_LOSES_LARGE_PACKETS, SUBJECT, "loses large packets")
+        Finding::fails(FindingCode::OverlayLosesLargePackets, SUBJECT, "loses large packets")
             .evidence(format!("Packets of {lost} bytes do not arrive {paths}, although the nodes' MTU allows them."))
             .cost("Large requests and responses between containers on these nodes hang.")
             .next(format!(
@@ -162,7 +161,7 @@ fn incompatible(nodes: &[Node<'_>]) -> Option<Finding> {
     let evidence = incompatible_engines(&engines.collect::<Vec<_>>())?;
     Some(
         Finding::fails(
-            codes::OVERLAY_ENGINES_INCOMPATIBLE,
+            FindingCode::OverlayEnginesIncompatible,
             SUBJECT,
             "has incompatible Docker Engines",
         )
@@ -193,7 +192,7 @@ fn too_large(nodes: &[Node<'_>], smallest: u32, node: &str) -> Option<Finding> {
         ));
     }
     (!next.is_empty()).then(|| {
-        Finding::warns(codes::OVERLAY_MTU_TOO_LARGE, SUBJECT, "has a larger MTU than the nodes")
+        Finding::warns(FindingCode::OverlayMtuTooLarge, SUBJECT, "has a larger MTU than the nodes")
             .evidence(format!("{node} has the MTU {smallest}, but these networks were created for a larger one: {all}."))
             .cost("Large requests and responses between containers on different nodes may hang.")
             .steps(next)
@@ -247,33 +246,33 @@ mod tests {
 
     #[test]
     fn each_cause_is_one_finding_with_its_fix() {
-        let cases: [(Edit, &str, &str); 6] = [
+        let cases: [(Edit, FindingCode, &str); 6] = [
             (
                 |all| {
                     all.iter_mut()
                         .for_each(|node| lose(node, |it| it != Probe::Esp))
                 },
-                codes::OVERLAY_BLOCKED,
+                FindingCode::OverlayBlocked,
                 "Allow 4789/udp",
             ),
             (
                 |all| lose(&mut all[3], |it| it == Probe::Esp),
-                codes::OVERLAY_ESP_BLOCKED,
+                FindingCode::OverlayEspBlocked,
                 "protocol 50",
             ),
             (
                 |all| lose(&mut all[3], |it| it == Probe::Vxlan(1500)),
-                codes::OVERLAY_LOSES_LARGE_PACKETS,
+                FindingCode::OverlayLosesLargePackets,
                 "to 1400",
             ),
             (
                 |all| lose(&mut all[3], |it| matches!(it, Probe::Vxlan(1280..))),
-                codes::OVERLAY_LOSES_LARGE_PACKETS,
+                FindingCode::OverlayLosesLargePackets,
                 "below 1280",
             ),
             (
                 |all| all[1].encrypting_engine = "29.1.3".to_owned(),
-                codes::OVERLAY_ENGINES_INCOMPATIBLE,
+                FindingCode::OverlayEnginesIncompatible,
                 "29.2.1",
             ),
             (
@@ -281,7 +280,7 @@ mod tests {
                     all[3].mtu = Some(1450);
                     lose(&mut all[3], |it| it == Probe::Vxlan(1500));
                 },
-                codes::OVERLAY_MTU_TOO_LARGE,
+                FindingCode::OverlayMtuTooLarge,
                 "driver.mtu=1450 ingress",
             ),
         ];

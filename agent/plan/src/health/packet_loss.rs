@@ -2,9 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use swarmer_core::model::{ClusterStatus, Finding, is_alive, list};
+use swarmer_core::model::{ClusterStatus, Finding, FindingCode, is_alive, list};
 
-use crate::codes;
 use crate::network::probes::OVERLAY_PROBES;
 
 /// A node gets a warning if its paths lose this percentage on average.
@@ -47,7 +46,7 @@ fn blame(mut paths: Vec<Path<'_>>) -> Vec<Finding> {
         let mut peers: BTreeSet<&str> = lossy.flat_map(|path| path.ends).collect();
         peers.remove(node);
         findings.push(
-            Finding::warns(codes::NODE_LOSES_PACKETS, node, "loses many packets")
+            Finding::warns(FindingCode::NodeLosesPackets, node, "loses many packets")
                 .evidence(format!(
                     "About {percent}% of its probes were lost, on the way to or from {}.",
                     list(&Vec::from_iter(peers))
@@ -97,7 +96,7 @@ mod tests {
                 percent: loss(ends),
             });
             let found = blame(paths.collect());
-            let subjects = Vec::from_iter(found.iter().map(|finding| finding.subject.as_str()));
+            let subjects = Vec::from_iter(found.iter().map(|finding| finding.subject.to_string()));
             assert_eq!(subjects, expected);
         }
     }

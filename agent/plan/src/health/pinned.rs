@@ -1,12 +1,10 @@
 //! Findings about pinned volumes: lost owners, failed backups, and services that endanger the data.
 
-use swarmer_core::model::{ClusterStatus, Finding, list};
+use swarmer_core::model::{ClusterStatus, Finding, FindingCode, FindingSubject, list};
 
 use super::{replication, servers};
-use crate::volumes::{
-    AWAITS_RESTORE, CopiedDirectory, Summary, VolumeJobKind, backup_health, pinned,
-};
-use crate::{codes, facts};
+use crate::facts;
+use crate::volumes::{BlockedCode, CopiedDirectory, Summary, VolumeJobKind, backup_health, pinned};
 
 const HOUR: u64 = 3_600_000;
 
@@ -14,11 +12,12 @@ pub(super) fn findings(status: &ClusterStatus) -> Vec<Finding> {
     let mut findings = Vec::new();
     let mut of_pins = status.fact(facts::PIN_FINDINGS).unwrap_or_default();
     for volume in pinned(status) {
-        let subject = format!("volume {}", volume.name);
+        let subject = FindingSubject::Volume(volume.name.clone());
         if CopiedDirectory::of(status, &volume).is_some() {
             // The finding about the copy has the same cause, and better advice.
-            of_pins
-                .retain(|other| other.code != codes::VOLUME_REPLACED || other.subject != subject);
+            of_pins.retain(|other| {
+                other.code != FindingCode::VolumeReplaced || other.subject != subject
+            });
         }
         findings.extend(replication::stuck(status, &volume, &subject));
         match unusable(status, &volume, &subject) {
@@ -35,14 +34,14 @@ pub(super) fn findings(status: &ClusterStatus) -> Vec<Finding> {
         findings.extend(failures.map(|(kind, failure)| {
             Finding::warns(
                 failure_code(*kind),
-                &subject,
+                subject.clone(),
                 format!("was not {}", kind.participle()),
             )
             .since(status.time.saturating_sub(failure.time))
             .evidence(format!("{}.", failure.why))
         }));
         if !volume.misuse.is_empty() {
-            let finding = Finding::warns(codes::VOLUME_USED_UNSAFELY, &subject, "is used unsafely")
+            let finding = Finding::warns(FindingCode::VolumeUsedUnsafely, subject.clone(), "is used unsafely")
                 .evidence(format!("{}.", volume.misuse.join("; ")))
                 .cost("Data can be lost or corrupted if a task starts without the volume, or if two tasks write to it at once.");
             findings.push(finding);
@@ -52,29 +51,29 @@ pub(super) fn findings(status: &ClusterStatus) -> Vec<Finding> {
     findings
 }
 
-fn failure_code(kind: VolumeJobKind) -> &'static str {
+fn failure_code(kind: VolumeJobKind) -> FindingCode {
     match kind {
-        VolumeJobKind::Pin => codes::VOLUME_PIN_FAILED,
-        VolumeJobKind::Move => codes::VOLUME_MOVE_FAILED,
-        VolumeJobKind::Backup => codes::VOLUME_BACKUP_FAILED,
-        VolumeJobKind::Restore => codes::VOLUME_RESTORE_FAILED,
-        VolumeJobKind::Cleanup => codes::VOLUME_CLEANUP_FAILED,
-        VolumeJobKind::Replicate => codes::VOLUME_REPLICATION_FAILED,
+        VolumeJobKind::Pin => FindingCode::VolumePinFailed,
+        VolumeJobKind::Move => FindingCode::VolumeMoveFailed,
+        VolumeJobKind::Backup => FindingCode::VolumeBackupFailed,
+        VolumeJobKind::Restore => FindingCode::VolumeRestoreFailed,
+        VolumeJobKind::Cleanup => FindingCode::VolumeCleanupFailed,
+        VolumeJobKind::Replicate => FindingCode::VolumeReplicationFailed,
     }
 }
 
-fn unusable(status: &ClusterStatus, volume: &Summary, subject: &str) -> Option<Finding> {
+fn unusable(status: &ClusterStatus, volume: &Summary, subject: &FindingSubject) -> Option<Finding> {
     let name = &volume.name;
     let owner = &volume.owner;
     let mut members = status.members.iter();
     let member = members.find(|member| Some(member.id) == volume.node);
     let waits = volume.blocked.as_ref();
-    let waits = waits.filter(|why| why.starts_with(AWAITS_RESTORE));
+    let waits = waits.filter(|_| volume.blocked_code == Some(BlockedCode::AwaitsRestore));
     if member.is_none() && (waits.is_some() || volume.doing == Some(VolumeJobKind::Restore)) {
         let why = waits.map_or_default(|why| format!("{why}."));
         let finding = Finding::fails(
-            codes::VOLUME_AWAITS_RESTORE,
-            subject,
+            FindingCode::VolumeAwaitsRestore,
+            subject.clone(),
             "has not been restored yet",
         )
         .evidence(why);
@@ -82,19 +81,21 @@ fn unusable(status: &ClusterStatus, volume: &Summary, subject: &str) -> Option<F
     }
     let finding = match (member, &volume.blocked) {
         (Some(member), _) if member.is_unreachable() => Finding::fails(
-            codes::VOLUME_NODE_UNREACHABLE,
-            subject,
+            FindingCode::VolumeNodeUnreachable,
+            subject.clone(),
             format!("is unavailable: node {owner} is unreachable"),
         )
         .since(member.since)
         .caused_by(&servers::unreachable(status, member)),
         (None, _) if volume.node.is_some() => Finding::fails(
-            codes::VOLUME_NODE_LEFT,
-            subject,
+            FindingCode::VolumeNodeLeft,
+            subject.clone(),
             format!("was on {owner}, which has left the cluster"),
         ),
-        (_, Some(why)) => Finding::fails(codes::VOLUME_BLOCKED, subject, "can't be used")
-            .evidence(format!("{why}.")),
+        (_, Some(why)) => {
+            Finding::fails(FindingCode::VolumeBlocked, subject.clone(), "can't be used")
+                .evidence(format!("{why}."))
+        }
         _ => return None,
     };
     let services: Vec<&str> = volume.services.iter().map(String::as_str).collect();
@@ -107,7 +108,7 @@ fn unusable(status: &ClusterStatus, volume: &Summary, subject: &str) -> Option<F
         ))
     };
     // The node runs, so the evidence names the cause and the remedy.
-    let is_blocked = finding.code == codes::VOLUME_BLOCKED && member.is_some();
+    let is_blocked = finding.code == FindingCode::VolumeBlocked && member.is_some();
     if is_blocked && volume.is_rolled_back {
         return Some(finding.next(
             "Choose between the backup and the older data. Neither choice deletes the other.",
@@ -156,21 +157,23 @@ fn unusable(status: &ClusterStatus, volume: &Summary, subject: &str) -> Option<F
     })
 }
 
-fn uncopied(status: &ClusterStatus, volume: &Summary, subject: &str) -> Option<Finding> {
+fn uncopied(status: &ClusterStatus, volume: &Summary, subject: &FindingSubject) -> Option<Finding> {
     let newest = volume.newest.as_ref().map(|copy| copy.time);
     let age = status.time.saturating_sub(newest.unwrap_or(volume.since));
     let failure = volume.failures.get(&VolumeJobKind::Backup);
     let is_overdue = volume.every > 0 && age > volume.every.saturating_add(HOUR);
     let finding = match (is_overdue, failure) {
         (true, _) => Finding::fails(
-            codes::VOLUME_BACKUP_OVERDUE,
-            subject,
+            FindingCode::VolumeBackupOverdue,
+            subject.clone(),
             "is overdue for a backup",
         )
         .set_apart(true),
-        (false, Some(_)) => {
-            Finding::warns(codes::VOLUME_BACKUP_FAILED, subject, "was not backed up")
-        }
+        (false, Some(_)) => Finding::warns(
+            FindingCode::VolumeBackupFailed,
+            subject.clone(),
+            "was not backed up",
+        ),
         (false, None) => return None,
     };
     let why = failure.map(|failure| format!("{}.", failure.why));
@@ -213,7 +216,9 @@ mod tests {
                 ..ClusterStatus::default()
             };
             let volume = serde_json::from_value(volume).unwrap();
-            let next = unusable(&status, &volume, "volume db").unwrap().next;
+            let next = unusable(&status, &volume, &"volume db".into())
+                .unwrap()
+                .next;
             assert!(next.contains("volume accept s1"), "{next}");
             assert_eq!(next.contains("volume restore"), advises_restore, "{next}");
         }

@@ -4,17 +4,17 @@
 use std::collections::BTreeMap;
 
 use jiff::Timestamp;
-use swarmer_core::model::{ClusterStatus, Finding, is_alive, list};
+use swarmer_core::model::{ClusterStatus, Finding, FindingCode, is_alive, list};
 use swarmer_core::proxy::protocol::{PORT, Trouble};
 
+use crate::facts;
 use crate::proxy::PROXY_UNREACHABLE;
-use crate::{codes, facts};
 
 pub(super) fn findings(status: &ClusterStatus) -> Vec<Finding> {
     let leaders = status.members.iter().filter(|member| member.leader);
     let problems = leaders.flat_map(|leader| leader.reported(facts::PROXY_NAME_PROBLEMS));
     let problems = problems.map(|(subject, problem)| {
-        Finding::fails(codes::PROXY_SITE_PROBLEM, subject, problem)
+        Finding::fails(FindingCode::ProxySiteProblem, subject, problem)
             .next("Run `swarmer proxy` to see all host names and certificates.")
     });
     let troubles = troubles(status);
@@ -33,7 +33,7 @@ fn expiring_uploads(status: &ClusterStatus) -> impl Iterator<Item = Finding> {
             .and_then(|ends| Timestamp::from_second(ends).ok());
         let ends = ends.unwrap_or_default().strftime("%F %R UTC");
         let problem = format!("has an uploaded certificate that is only valid until {ends}");
-        Finding::warns(codes::UPLOAD_EXPIRING, name, problem)
+        Finding::warns(FindingCode::UploadExpiring, name, problem)
             .cost("From then on, visitors get a certificate that browsers do not trust.")
             .next("Upload a new certificate with `swarmer certificate put`.")
     })
@@ -44,7 +44,7 @@ fn expiring_uploads(status: &ClusterStatus) -> impl Iterator<Item = Finding> {
 pub(super) fn failing_services(status: &ClusterStatus) -> Vec<Finding> {
     let finding = |service: String, node: &str, why: &str| {
         Finding::warns(
-            codes::SERVICE_NOT_ANSWERING,
+            FindingCode::ServiceNotAnswering,
             service,
             "fails to answer requests from the proxy",
         )
@@ -93,7 +93,7 @@ fn own_problem(node: &str, trouble: &Trouble) -> Option<Finding> {
     match trouble {
         Trouble::Port(port, why) => Some(
             Finding::fails(
-                codes::PROXY_PORT_UNAVAILABLE,
+                FindingCode::ProxyPortUnavailable,
                 node,
                 format!("cannot open port {port} for the proxy"),
             )
@@ -104,7 +104,7 @@ fn own_problem(node: &str, trouble: &Trouble) -> Option<Finding> {
         ),
         Trouble::Stopped => Some(
             Finding::fails(
-                codes::PROXY_STOPPED,
+                FindingCode::ProxyStopped,
                 node,
                 "does not serve web traffic: its proxy is not running",
             )
@@ -141,12 +141,12 @@ fn connections(status: &ClusterStatus, troubles: &[(&str, Trouble)]) -> Vec<Find
         let peers: Vec<&str> = same.map(|(peer, _)| *peer).collect();
         let finding = match (&nodes[..], &peers[..]) {
             ([node], [_, _, ..]) => Finding::fails(
-                codes::PROXY_CANNOT_FORWARD,
+                FindingCode::ProxyCannotForward,
                 *node,
                 format!("cannot forward requests to the tasks on {}", list(&peers)),
             ),
             _ => Finding::fails(
-                codes::PROXY_UNREACHABLE,
+                FindingCode::ProxyUnreachable,
                 *peer,
                 format!("cannot be reached by the proxy on {}", list(nodes)),
             )

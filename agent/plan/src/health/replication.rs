@@ -1,9 +1,10 @@
 //! Findings about replicated volumes that hang, would not survive their node, or cannot grow.
 
-use swarmer_core::model::{ClusterStatus, Finding, duration, is_alive, list};
+use swarmer_core::model::{
+    ClusterStatus, Finding, FindingCode, FindingSubject, duration, is_alive, list,
+};
 
 use super::servers;
-use crate::codes;
 use crate::volumes::Summary;
 use crate::volumes::replication::{Replication, promotion_cost};
 
@@ -13,7 +14,11 @@ const FILLING: u8 = 85;
 const REPORTED: u64 = 3_600_000;
 
 /// A node that is unreachable may be in the middle of its reset.
-pub(super) fn stuck(status: &ClusterStatus, volume: &Summary, subject: &str) -> Option<Finding> {
+pub(super) fn stuck(
+    status: &ClusterStatus,
+    volume: &Summary,
+    subject: &FindingSubject,
+) -> Option<Finding> {
     let stuck = &volume.replication.as_ref()?.stuck;
     let mut members = status.members.iter();
     let member = members.find(|member| stuck.contains(&member.name) && !member.is_unreachable())?;
@@ -23,7 +28,7 @@ pub(super) fn stuck(status: &ClusterStatus, volume: &Summary, subject: &str) -> 
     } else {
         "The volume has no standby."
     };
-    let finding = Finding::fails(codes::VOLUME_STUCK, subject, format!("is stuck on {node}"))
+    let finding = Finding::fails(FindingCode::VolumeStuck, subject.clone(), format!("is stuck on {node}"))
         .evidence("A request to its replica has not ended for over 30 s.")
         .cost(cost)
         .next(format!("Reset {node} with its power switch or your provider's console, because a normal reboot would wait for the volume. Synced writes are not lost. If `journalctl -k` there shows a disk that does not answer, repair that instead."));
@@ -31,13 +36,13 @@ pub(super) fn stuck(status: &ClusterStatus, volume: &Summary, subject: &str) -> 
 }
 
 /// The warnings about the software on the volume's nodes.
-fn hazards(owner: &str, replication: &Replication, subject: &str) -> Vec<Finding> {
+fn hazards(owner: &str, replication: &Replication, subject: &FindingSubject) -> Vec<Finding> {
     let mut findings = Vec::new();
     if let Some(why) = &replication.barriers {
         findings.push(
             Finding::warns(
-                codes::VOLUME_MAY_HANG,
-                subject,
+                FindingCode::VolumeMayHang,
+                subject.clone(),
                 "can hang when it loses its standby",
             )
             .evidence(format!(
@@ -52,8 +57,8 @@ fn hazards(owner: &str, replication: &Replication, subject: &str) -> Vec<Finding
         let nodes: Vec<&str> = replication.drbd_9.iter().map(String::as_str).collect();
         findings.push(
             Finding::warns(
-                codes::VOLUME_DRBD_UNTESTED,
-                subject,
+                FindingCode::VolumeDrbdUntested,
+                subject.clone(),
                 format!("uses DRBD 9 on {}", list(&nodes)),
             )
             .evidence("Replication was tested only with DRBD 8.4.")
@@ -65,7 +70,11 @@ fn hazards(owner: &str, replication: &Replication, subject: &str) -> Vec<Finding
 }
 
 /// The findings about a volume that its services can use.
-pub(super) fn findings(status: &ClusterStatus, volume: &Summary, subject: &str) -> Vec<Finding> {
+pub(super) fn findings(
+    status: &ClusterStatus,
+    volume: &Summary,
+    subject: &FindingSubject,
+) -> Vec<Finding> {
     let Some(replication) = &volume.replication else {
         return Vec::new();
     };
@@ -83,7 +92,7 @@ pub(super) fn findings(status: &ClusterStatus, volume: &Summary, subject: &str) 
         let problem = format!("would not survive the loss of {}", volume.owner);
         let left = replication.verification_left(status.time);
         let left = left.map(|left| format!(" That needs about {} more.", duration::age(left)));
-        let finding = Finding::warns(codes::VOLUME_NOT_REDUNDANT, subject, problem)
+        let finding = Finding::warns(FindingCode::VolumeNotRedundant, subject.clone(), problem)
             .evidence(format!("It cannot fail over, because {risk}.{}{causes}", left.unwrap_or_default()))
             .cost(volume.loss(status.time))
             .next(format!("The cluster resyncs or replaces the standby by itself. To choose another one now, run `swarmer volume replicate {} --standby NODE`.", volume.name));
@@ -100,8 +109,8 @@ pub(super) fn findings(status: &ClusterStatus, volume: &Summary, subject: &str) 
         failure.filter(|failure| status.time.saturating_sub(failure.time) < REPORTED)
     {
         let finding = Finding::warns(
-            codes::VOLUME_REPLICATION_FAILED,
-            subject,
+            FindingCode::VolumeReplicationFailed,
+            subject.clone(),
             "has a failed change of its replication",
         );
         findings.push(
@@ -113,7 +122,7 @@ pub(super) fn findings(status: &ClusterStatus, volume: &Summary, subject: &str) 
     if replication.used_percent >= FILLING {
         let problem = format!("is {}% full", replication.used_percent);
         findings.push(
-            Finding::fails(codes::VOLUME_FILLING, subject, problem)
+            Finding::fails(FindingCode::VolumeFilling, subject.clone(), problem)
                 .evidence(format!("Its replicas have not grown.{causes}"))
                 .cost("Writes fail when the volume is full.")
                 .next(format!("Free disk space on {} and {}. A volume does not grow during a resync, or beyond 1 TiB.", volume.owner, replication.standby))
@@ -188,19 +197,19 @@ mod tests {
         super::super::findings(&status)
     }
 
-    fn with_code(findings: Vec<Finding>, code: &str) -> Option<Finding> {
+    fn with_code(findings: Vec<Finding>, code: FindingCode) -> Option<Finding> {
         findings.into_iter().find(|finding| finding.code == code)
     }
 
     #[test]
     fn f11_a_stuck_replica_is_a_failure_that_names_the_reset() {
-        let stuck = |findings| with_code(findings, codes::VOLUME_STUCK);
+        let stuck = |findings| with_code(findings, FindingCode::VolumeStuck);
         assert_eq!(stuck(found(|_, _| {})), None);
         let of_owner = stuck(found(|pair, _| pair.owner.report.is_stuck = true)).unwrap();
         assert_eq!(of_owner.severity, Severity::Fails);
         assert!(of_owner.next.starts_with("Reset w1 "));
         let beside = found(|pair, _| pair.owner.report.is_stuck = true);
-        assert_eq!(with_code(beside, codes::VOLUME_NOT_REDUNDANT), None);
+        assert_eq!(with_code(beside, FindingCode::VolumeNotRedundant), None);
         let of_standby = stuck(found(|pair, _| pair.standby.report.is_stuck = true)).unwrap();
         assert!(of_standby.next.starts_with("Reset w2 "));
         let during_reset = found(|pair, status| {
@@ -212,7 +221,7 @@ mod tests {
 
     #[test]
     fn f9_an_owner_with_barriers_is_a_warning() {
-        let evidence = |findings| Some(with_code(findings, codes::VOLUME_MAY_HANG)?.evidence);
+        let evidence = |findings| Some(with_code(findings, FindingCode::VolumeMayHang)?.evidence);
         assert_eq!(evidence(found(|_, _| {})), None);
         let reported = found(|pair, _| pair.owner.report.barriers = Some("it is old".into()));
         assert!(evidence(reported).unwrap().ends_with("because it is old."));
@@ -221,7 +230,7 @@ mod tests {
     #[test]
     fn drbd_9_is_a_warning_also_on_the_standby() {
         let findings = found(|pair, _| pair.standby.report.has_drbd_9 = true);
-        let finding = with_code(findings, codes::VOLUME_DRBD_UNTESTED).unwrap();
+        let finding = with_code(findings, FindingCode::VolumeDrbdUntested).unwrap();
         assert_eq!(finding.problem, "uses DRBD 9 on w2");
     }
 }

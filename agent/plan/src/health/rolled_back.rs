@@ -1,9 +1,7 @@
 //! Findings about servers whose disks were rolled back (safety.md, R13).
 
-use swarmer_core::model::Finding;
 use swarmer_core::model::cluster_status::{ClusterStatus, ServerRollback};
-
-use crate::codes;
+use swarmer_core::model::{Finding, FindingCode};
 
 pub(super) fn findings(status: &ClusterStatus) -> Vec<Finding> {
     let servers = status.rolled_back.iter();
@@ -14,7 +12,7 @@ pub(super) fn findings(status: &ClusterStatus) -> Vec<Finding> {
 
 fn finding(status: &ClusterStatus, name: &str, rollback: &ServerRollback) -> Finding {
     if rollback.has_diverged {
-        return Finding::fails(codes::SERVER_DIVERGED, name, "has writes that the other servers have lost")
+        return Finding::fails(FindingCode::ServerDiverged, name, "has writes that the other servers have lost")
             .evidence("The other servers were rolled back to an earlier state, and have continued from there.")
             .cost("The server does not vote. Nothing has been discarded.")
             .steps([
@@ -44,7 +42,7 @@ fn finding(status: &ClusterStatus, name: &str, rollback: &ServerRollback) -> Fin
         None => vec!["The server rejoins by itself as soon as the other Swarm managers have a quorum, and no other server is rejoining.".to_owned()],
     };
     Finding::fails(
-        codes::SERVER_ROLLED_BACK,
+        FindingCode::ServerRolledBack,
         name,
         "was rolled back to an earlier state of its disk",
     )

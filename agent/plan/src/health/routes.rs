@@ -1,9 +1,9 @@
 //! Findings about routes whose requests mostly fail or whose check fails, from the reports of all proxies.
 
-use swarmer_core::model::{ClusterStatus, Finding, is_alive};
+use swarmer_core::model::{ClusterStatus, Finding, FindingCode, is_alive};
 use swarmer_core::proxy::traffic::{Check, Traffic, TrafficBySite};
 
-use crate::{codes, facts};
+use crate::facts;
 
 /// Fewer failed requests than this are no incident.
 const MIN_FAILURES: u64 = 5;
@@ -62,7 +62,7 @@ fn failed_check(traffic: &Traffic) -> Option<Finding> {
         "answers the check of https://{} with status {status}",
         traffic.route
     );
-    let finding = Finding::warns(codes::SERVICE_CHECK_FAILING, service, problem).next(format!(
+    let finding = Finding::warns(FindingCode::ServiceCheckFailing, service, problem).next(format!(
         "Run `swarmer logs {service}` to see why. To check another path, set the label swarmer.check."
     ));
     Some(finding)
@@ -78,7 +78,7 @@ fn finding(traffic: &Traffic, now: u64) -> Finding {
         _ => String::new(),
     };
     let problem = format!("fails most requests to https://{}", traffic.route);
-    let mut finding = Finding::fails(codes::SERVICE_REQUESTS_FAILING, service, problem)
+    let mut finding = Finding::fails(FindingCode::ServiceRequestsFailing, service, problem)
         .evidence(format!(
             "{failures} of the last {all} requests got a 5xx status or no response.{check}"
         ))
@@ -169,7 +169,7 @@ mod tests {
         );
         assert_eq!(
             failing_routes(&status)[0].code,
-            codes::SERVICE_CHECK_FAILING
+            FindingCode::ServiceCheckFailing
         );
         assert_eq!(
             found([&traffic(0, &[(50, Some(1))], Passed); 3], "alive"),

@@ -2,11 +2,12 @@
 
 use swarmer_core::model::duration::{NEVER, age};
 use swarmer_core::model::{
-    CheckStatus, ClusterStatus, Finding, Lenient, MemberStatus, MemberSummary, is_alive, list,
+    CheckStatus, ClusterStatus, Finding, FindingCode, FindingSubject, Lenient, MemberStatus,
+    MemberSummary, is_alive, list,
 };
 
 use super::{is_heard, slow_servers, spare_servers};
-use crate::{codes, facts};
+use crate::facts;
 
 /// If more workers than this are unreachable, they probably share a cause and get one finding.
 const SEVERAL: usize = 3;
@@ -15,7 +16,7 @@ const SEVERAL: usize = 3;
 pub(super) fn no_leader(status: &ClusterStatus) -> Option<Finding> {
     if let Some(reason) = &status.removed {
         let finding = Finding::fails(
-            codes::NODE_REMOVED,
+            FindingCode::NodeRemoved,
             &status.node,
             "was removed from the cluster",
         );
@@ -34,7 +35,7 @@ pub(super) fn no_leader(status: &ClusterStatus) -> Option<Finding> {
     if status.cluster.is_none() {
         let waiting = status.waiting.clone().unwrap_or_default();
         let finding = Finding::fails(
-            codes::NODE_NOT_MEMBER,
+            FindingCode::NodeNotMember,
             &status.node,
             "is not a member of a cluster yet",
         );
@@ -48,7 +49,11 @@ pub(super) fn no_leader(status: &ClusterStatus) -> Option<Finding> {
         return None;
     }
     let needed = status.expect.map_or(1, |expect| expect / 2 + 1);
-    let finding = Finding::fails(codes::CLUSTER_NO_LEADER, "the cluster", "has no leader");
+    let finding = Finding::fails(
+        FindingCode::ClusterNoLeader,
+        FindingSubject::Cluster,
+        "has no leader",
+    );
     let finding = match status.leader_contact {
         NEVER => finding,
         contact => finding.since(contact),
@@ -103,7 +108,7 @@ fn unreachable_node(member: &MemberSummary) -> Finding {
             "{evidence} It had tasks of {services}: `swarmer ps` shows whether they were replaced."
         );
     }
-    let finding = Finding::fails(codes::NODE_UNREACHABLE, &member.name, "is unreachable")
+    let finding = Finding::fails(FindingCode::NodeUnreachable, &member.name, "is unreachable")
         .since(member.since)
         .evidence(evidence)
         .steps([
@@ -132,7 +137,7 @@ fn unreachable_workers(status: &ClusterStatus) -> Vec<Finding> {
     let since = workers.iter().map(|member| member.since).max();
     vec![
         Finding::fails(
-            codes::WORKERS_UNREACHABLE,
+            FindingCode::WorkersUnreachable,
             format!("{} workers", workers.len()),
             "are unreachable",
         )
@@ -154,7 +159,11 @@ pub(super) fn unheard(status: &ClusterStatus) -> Option<Finding> {
         .collect();
     (!unheard.is_empty()).then(|| {
         let problem = format!("is new, and has not heard from {} yet", list(&unheard));
-        Finding::fails(codes::LEADER_AWAITS_REPORTS, "the leader", problem)
+        Finding::fails(
+            FindingCode::LeaderAwaitsReports,
+            FindingSubject::Leader,
+            problem,
+        )
     })
 }
 
@@ -176,8 +185,8 @@ fn missing_voters(status: &ClusterStatus) -> Option<Finding> {
         .map(|member| member.name.as_str())
         .collect();
     let finding = Finding::fails(
-        codes::VOTERS_MISSING,
-        "the cluster",
+        FindingCode::VotersMissing,
+        FindingSubject::Cluster,
         format!("has {voters} of {expect} voting servers"),
     );
     let mut finding = finding.cost(spare(status));
@@ -207,8 +216,8 @@ fn missing_voters(status: &ClusterStatus) -> Option<Finding> {
 fn not_serving(member: &MemberSummary) -> Option<Finding> {
     if member.status == MemberStatus::Leaving {
         let name = &member.name;
-        let finding =
-            Finding::warns(codes::NODE_LEAVING, name, "is leaving the cluster").since(member.since);
+        let finding = Finding::warns(FindingCode::NodeLeaving, name, "is leaving the cluster")
+            .since(member.since);
         let waiting = member.reported(facts::STOPPING_CONTAINERS);
         if waiting.is_empty() {
             return Some(finding);
@@ -219,7 +228,7 @@ fn not_serving(member: &MemberSummary) -> Option<Finding> {
     }
     if member.status == MemberStatus::Alive && member.restarting {
         let finding = Finding::fails(
-            codes::NODE_RESTARTING,
+            FindingCode::NodeRestarting,
             &member.name,
             "is restarting its agent",
         );
@@ -235,14 +244,14 @@ fn not_serving(member: &MemberSummary) -> Option<Finding> {
         return Some(finding);
     }
     (member.health != Some(Lenient::Known(CheckStatus::Passing))).then(|| {
-        Finding::fails(codes::NODE_STARTING, &member.name, "is starting").since(member.since)
+        Finding::fails(FindingCode::NodeStarting, &member.name, "is starting").since(member.since)
     })
 }
 
 fn flapping(member: &MemberSummary) -> Option<Finding> {
     let left = age(member.proving?);
     let finding = Finding::fails(
-        codes::NODE_FLAPPING,
+        FindingCode::NodeFlapping,
         &member.name,
         "has been unreachable repeatedly",
     );
@@ -255,7 +264,7 @@ fn runs_twice(member: &MemberSummary) -> Option<Finding> {
     let copy = member.reported(facts::SECOND_ADDRESS);
     let problem = format!("runs twice, at {} and at {copy}", member.address);
     (!copy.is_empty()).then(|| {
-        Finding::warns(codes::NODE_RUNS_TWICE, &member.name, problem)
+        Finding::warns(FindingCode::NodeRunsTwice, &member.name, problem)
             .evidence("The agent at the second address uses a copy of this node's data directory. The cluster ignores that agent.")
             .next(format!(
                 "Stop the agent at {copy}, or start it with an empty data directory."

@@ -1,9 +1,10 @@
 //! Services whose checks fail.
 
-use swarmer_core::model::{ClusterStatus, FailingInstance, FailingService, Finding, list};
+use swarmer_core::model::{
+    ClusterStatus, FailingInstance, FailingService, Finding, FindingCode, list,
+};
 
 use super::servers;
-use crate::codes;
 use crate::services::failures::{Begun, SERVICES_FAIL};
 
 pub(super) fn findings(status: &ClusterStatus) -> Vec<Finding> {
@@ -39,19 +40,19 @@ fn finding(service: &FailingService, now: u64, begun: Option<Option<&Begun>>) ->
     nodes.dedup();
     let finding = match service.passing {
         0 => Finding::fails(
-            codes::SERVICE_DOWN,
+            FindingCode::ServiceDown,
             name,
             format!("is down: it fails on {}", list(&nodes)),
         )
         .cost("DNS queries for the service return no addresses."),
         1 => Finding::warns(
-            codes::SERVICE_CHECKS_FAILING,
+            FindingCode::ServiceChecksFailing,
             name,
             format!("fails on {}", list(&nodes)),
         )
         .cost("One instance is healthy."),
         more => Finding::warns(
-            codes::SERVICE_CHECKS_FAILING,
+            FindingCode::ServiceChecksFailing,
             name,
             format!("fails on {}", list(&nodes)),
         )

@@ -3,9 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use swarmer_core::config::SiteSettings;
-use swarmer_core::model::{ClusterStatus, Finding, is_alive, list};
+use swarmer_core::model::{ClusterStatus, Finding, FindingCode, FindingSubject, is_alive, list};
 
-use crate::codes;
 use crate::site::SITE_REPORT;
 
 const CHANGE: &str = "Give all nodes the same settings with `swarmer upgrade --site FILE`, or give image nodes the same user data. Remove what was set up by hand on single hosts.";
@@ -44,10 +43,14 @@ pub(super) fn findings(status: &ClusterStatus) -> Vec<Finding> {
     if !differences.is_empty() {
         let problem = "has nodes whose site settings differ";
         findings.push(
-            Finding::warns(codes::SITE_SETTINGS_DIFFER, "the cluster", problem)
-                .evidence(differences.join(" "))
-                .cost("Alerts, backups or pulls may fail when another node takes over.")
-                .next(CHANGE),
+            Finding::warns(
+                FindingCode::SiteSettingsDiffer,
+                FindingSubject::Cluster,
+                problem,
+            )
+            .evidence(differences.join(" "))
+            .cost("Alerts, backups or pulls may fail when another node takes over.")
+            .next(CHANGE),
         );
     }
     findings
@@ -55,7 +58,7 @@ pub(super) fn findings(status: &ClusterStatus) -> Vec<Finding> {
 
 fn invalid(node: &str, error: String) -> Finding {
     Finding::warns(
-        codes::SITE_SETTINGS_INVALID,
+        FindingCode::SiteSettingsInvalid,
         node,
         "has invalid site settings",
     )

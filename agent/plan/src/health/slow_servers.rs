@@ -5,9 +5,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use swarmer_core::model::duration::millis;
-use swarmer_core::model::{ClusterStatus, Finding, SlowServers};
-
-use crate::codes;
+use swarmer_core::model::{ClusterStatus, Finding, FindingCode, FindingSubject, SlowServers};
 
 /// The default timeouts allow for a round trip of 250 ms and an fsync of 500 ms. The warning comes a little earlier.
 const SLOW_ROUND_TRIP: Duration = Duration::from_millis(200);
@@ -84,10 +82,14 @@ impl Measurement {
 
 pub(super) fn finding(status: &ClusterStatus) -> Option<Finding> {
     let slow = status.slow_servers.as_ref()?;
-    let finding = Finding::warns(codes::SERVERS_SLOW, "the cluster", "has slow servers")
-        .evidence(figures(slow))
-        .cost("Writes are slow. If the delays grow, nodes count as unreachable, and writes fail.")
-        .next(ADVICE);
+    let finding = Finding::warns(
+        FindingCode::ServersSlow,
+        FindingSubject::Cluster,
+        "has slow servers",
+    )
+    .evidence(figures(slow))
+    .cost("Writes are slow. If the delays grow, nodes count as unreachable, and writes fail.")
+    .next(ADVICE);
     Some(finding)
 }
 
@@ -175,7 +177,7 @@ mod tests {
                 ..ClusterStatus::default()
             };
             let finding = findings(&status).remove(0);
-            assert_eq!(finding.code, codes::CLUSTER_NO_LEADER);
+            assert_eq!(finding.code, FindingCode::ClusterNoLeader);
             assert_eq!(finding.evidence.contains("takes 1200 ms"), has_quorum);
             assert_eq!(finding.next.contains("swarmer recover"), !has_quorum);
         }

@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use swarmer_core::model::{ClusterStatus, Finding, is_alive, list};
+use swarmer_core::model::{ClusterStatus, Finding, FindingCode, is_alive, list};
 
-use crate::codes;
 use crate::daemon_json::{Obstacle, PATH, RUNTIME, RUNTIME_WRAPPER, START_GUARD_MISSING};
+use crate::problem_code::ProblemCode;
 use crate::volumes::pinned;
 
 /// Nodes with the same cause share a finding.
@@ -28,7 +28,7 @@ pub(super) fn findings(status: &ClusterStatus) -> Vec<Finding> {
     }
     let finding = |(obstacle, nodes): (Obstacle, Vec<&str>)| {
         let problem = format!("has no working start guard on {}", list(&nodes));
-        Finding::warns(codes::NODE_START_GUARD_MISSING, "Docker", problem)
+        Finding::warns(FindingCode::NodeStartGuardMissing, "Docker", problem)
             .evidence(cause(obstacle))
             .cost("After a pause of the host or an update with plain `docker`, an old and a new container can write to one volume at once.")
             .steps(remedy(obstacle).lines())

@@ -2,12 +2,14 @@
 
 use std::collections::BTreeSet;
 
-use swarmer_core::model::{ClusterStatus, Finding, MemberSummary, Role, is_alive, list};
+use swarmer_core::model::{
+    ClusterStatus, Finding, FindingCode, FindingSubject, MemberSummary, Role, is_alive, list,
+};
 
 use super::is_heard;
+use crate::facts;
 use crate::spec::swarm::{EngineRole, host};
 use crate::swarm::Waiting;
-use crate::{codes, facts};
 
 /// The milliseconds that the servers get to replicate a new snapshot of the Swarm's state.
 const COPY_TAKES: u64 = 60_000;
@@ -55,9 +57,9 @@ fn services(manager: &MemberSummary) -> Vec<Finding> {
     lacking
         .map(|(name, tasks)| {
             let code = if tasks.starts_with("0/") {
-                codes::SERVICE_NO_TASKS
+                FindingCode::ServiceNoTasks
             } else {
-                codes::SERVICE_TASKS_MISSING
+                FindingCode::ServiceTasksMissing
             };
             let tasks = tasks.replace('/', " of ");
             Finding::fails(code, name, format!("has {tasks} tasks running"))
@@ -77,7 +79,7 @@ pub(super) fn crowded_services(status: &ClusterStatus) -> Vec<Finding> {
             .find(|member| member.reported(facts::SWARM_NODE) == node)?
             .name;
         let finding = Finding::warns(
-            codes::SERVICE_ON_ONE_NODE,
+            FindingCode::ServiceOnOneNode,
             name,
             format!("has all its replicas on {node}"),
         )
@@ -105,16 +107,16 @@ fn copies(status: &ClusterStatus) -> Option<Finding> {
     }
     let (code, problem) = match having {
         0 => (
-            codes::SWARM_SNAPSHOT_MISSING,
+            FindingCode::SwarmSnapshotMissing,
             "has no snapshot of its state",
         ),
         _ => (
-            codes::SWARM_SNAPSHOT_SINGLE,
+            FindingCode::SwarmSnapshotSingle,
             "has its latest snapshot on only one server",
         ),
     };
     Some(
-        Finding::warns(code, "the Swarm", problem)
+        Finding::warns(code, FindingSubject::Swarm, problem)
             .cost("If all Swarm managers are lost, the Swarm's services and secrets are lost with them.")
             .next("Run `journalctl -u swarmer` on the servers to see why snapshots are missing."),
     )
@@ -134,7 +136,7 @@ fn not_copied(status: &ClusterStatus) -> Option<Finding> {
     });
     let (server, since) = failing.find(|(_, since)| *since >= COPY_FAILS)?;
     Some(
-        Finding::warns(codes::SWARM_SNAPSHOT_OUTDATED, "the Swarm", "has changed since its latest snapshot")
+        Finding::warns(FindingCode::SwarmSnapshotOutdated, FindingSubject::Swarm, "has changed since its latest snapshot")
             .since(since)
             .cost("If all Swarm managers are lost, these changes are lost with them.")
             .next(format!(
@@ -146,7 +148,7 @@ fn not_copied(status: &ClusterStatus) -> Option<Finding> {
 
 fn locked(status: &ClusterStatus) -> Option<Finding> {
     status.swarm.locked.then(|| {
-        Finding::warns(codes::SWARM_LOCKED, "the Swarm", "has locked managers")
+        Finding::warns(FindingCode::SwarmLocked, FindingSubject::Swarm, "has locked managers")
             .cost("A locked Swarm cannot be recovered after it loses its quorum, and each manager that restarts waits for the unlock key.")
             .next("To disable autolock, run `docker swarm update --autolock=false` on a server.")
     })
@@ -161,7 +163,7 @@ fn former_address(status: &ClusterStatus, member: &MemberSummary) -> Option<Find
     let listed = host(listed);
     (listed != member.address && status.members.len() > 1).then(|| {
         let problem = format!("is listed in the Swarm at {listed}, which is not its address");
-        Finding::warns(codes::SWARM_ADDRESS_OUTDATED, &member.name, problem)
+        Finding::warns(FindingCode::SwarmAddressOutdated, &member.name, problem)
             .cost("Other Docker Engines try to reach this manager at the old address.")
             .next(match status.swarm.managers.len() {
                 1 => "Add another server: Docker can only correct the address when the Swarm has other managers.",
@@ -179,7 +181,7 @@ fn hides(managers: &[&MemberSummary]) -> Option<Finding> {
     let named = reported.iter().map(|entry| entry.replacen('=', " has ", 1));
     let named: Vec<String> = named.collect();
     (!named.is_empty()).then(|| {
-        Finding::warns(codes::SWARM_NETWORKS_OVERLAP, "the Swarm", "has networks that overlap with addresses used outside Docker")
+        Finding::warns(FindingCode::SwarmNetworksOverlap, FindingSubject::Swarm, "has networks that overlap with addresses used outside Docker")
             .evidence(format!("{}.", list(&named.iter().map(String::as_str).collect::<Vec<_>>())))
             .cost("Containers in these networks cannot reach outside hosts at these addresses.")
             .next("Give each of these networks another subnet in its Compose file (`ipam`), and deploy its stack again.")
@@ -192,7 +194,7 @@ fn paused(managers: &[&MemberSummary], member: &MemberSummary) -> Option<Finding
     let is_paused =
         |manager: &&MemberSummary| manager.reported(facts::SWARM_PAUSED).contains(&node);
     managers.iter().any(is_paused).then(|| {
-        Finding::warns(codes::NODE_PAUSED, &member.name, "is paused in the Swarm because it was unreachable")
+        Finding::warns(FindingCode::NodePaused, &member.name, "is paused in the Swarm because it was unreachable")
             .cost("No new container starts on this node until its old containers have stopped and its volumes have been checked. This prevents a second writer, and a start on outdated data.")
             .next("The node is resumed automatically. If it stays paused, check that `docker ps` and `docker volume ls` answer on it.")
     })
@@ -203,7 +205,7 @@ fn has_unknown_swarm(member: &MemberSummary) -> bool {
 }
 
 fn unknown_swarm(name: &str) -> Finding {
-    Finding::fails(codes::ENGINE_IN_OLD_SWARM, name, "has an engine that waits for the quorum of an earlier Swarm")
+    Finding::fails(FindingCode::EngineInOldSwarm, name, "has an engine that waits for the quorum of an earlier Swarm")
         .evidence("The engine is a manager of a Swarm that this agent did not create or join, and too few of that Swarm's managers are running.")
         .steps([
             "Start that Swarm's other managers.".to_owned(),
@@ -229,13 +231,17 @@ fn no_leader(managers: &[&str], not_recovered: &[(&MemberSummary, String)]) -> F
     let why: Vec<String> = why
         .map(|(member, why)| format!("{} is not recovering the Swarm yet: {why}.", member.name))
         .collect();
-    Finding::fails(codes::SWARM_NO_LEADER, "the Swarm", "has no leader")
-        .evidence(evidence)
-        .cost("No container is started, moved or updated. Those that are running are not stopped.")
-        .next(match &why[..] {
-            [] => "The Swarm is being recovered automatically.".to_owned(),
-            _ => why.join(" "),
-        })
+    Finding::fails(
+        FindingCode::SwarmNoLeader,
+        FindingSubject::Swarm,
+        "has no leader",
+    )
+    .evidence(evidence)
+    .cost("No container is started, moved or updated. Those that are running are not stopped.")
+    .next(match &why[..] {
+        [] => "The Swarm is being recovered automatically.".to_owned(),
+        _ => why.join(" "),
+    })
 }
 
 fn engine(member: &MemberSummary) -> Option<Finding> {
@@ -245,7 +251,7 @@ fn engine(member: &MemberSummary) -> Option<Finding> {
         EngineRole::Worker if member.role == Role::Worker => return None,
         EngineRole::Unreachable => {
             let finding = Finding::fails(
-                codes::ENGINE_NOT_ANSWERING,
+                FindingCode::EngineNotAnswering,
                 &member.name,
                 "has a Docker Engine that does not answer",
             );
@@ -257,17 +263,17 @@ fn engine(member: &MemberSummary) -> Option<Finding> {
             return Some(unknown_swarm(&member.name));
         }
         EngineRole::Blocked => Finding::fails(
-            codes::ENGINE_OUTSIDE_SWARM,
+            FindingCode::EngineOutsideSwarm,
             &member.name,
             "has an engine that is not in the Swarm",
         ),
         _ if member.is_server() => Finding::fails(
-            codes::NODE_NOT_MANAGER_YET,
+            FindingCode::NodeNotManagerYet,
             &member.name,
             "is not a Swarm manager yet",
         ),
         _ => Finding::fails(
-            codes::NODE_NOT_IN_SWARM_YET,
+            FindingCode::NodeNotInSwarmYet,
             &member.name,
             "is not in the Swarm yet",
         ),

@@ -1,8 +1,8 @@
 //! Findings about stored variables that the running stacks do not have.
 
-use swarmer_core::model::{ClusterStatus, Finding};
+use swarmer_core::model::{ClusterStatus, Finding, FindingCode, FindingSubject};
 
-use crate::{codes, facts};
+use crate::facts;
 
 pub(super) fn findings(status: &ClusterStatus) -> Vec<Finding> {
     let Some(leader) = status.members.iter().find(|member| member.leader) else {
@@ -11,11 +11,7 @@ pub(super) fn findings(status: &ClusterStatus) -> Vec<Finding> {
     let stacks = leader.reported(facts::VARIABLES_UNDEPLOYED);
     let findings = stacks.into_iter().map(|(stack, names)| {
         let names = Vec::from_iter(names).join(", ");
-        Finding::warns(
-            codes::VARIABLES_NOT_DEPLOYED,
-            format!("stack {stack}"),
-            format!("does not use the stored values of {names}"),
-        )
+        Finding::warns(FindingCode::VariablesNotDeployed, FindingSubject::Stack(stack.to_owned()), format!("does not use the stored values of {names}"))
         .next(format!(
             "Deploy them with `swarmer up`. `swarmer env history --name {stack}` shows who has changed them."
         ))

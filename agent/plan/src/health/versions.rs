@@ -1,15 +1,14 @@
 //! Reports the members that run an outdated version.
 
-use swarmer_core::model::{ClusterStatus, Finding};
+use swarmer_core::model::{ClusterStatus, Finding, FindingCode, FindingSubject};
 
-use crate::codes;
 use crate::versions::{self, OLDEST_MEMBER};
 
 /// An unreachable member counts too, because it blocks upgrades, and must not return with its version.
 pub(super) fn finding(status: &ClusterStatus) -> Option<Finding> {
     let older = versions::check_status(status).err()?;
     let problem = format!("has members that are older than Swarmer {OLDEST_MEMBER}");
-    let finding = Finding::fails(codes::MEMBERS_OUTDATED, "the cluster", problem)
+    let finding = Finding::fails(FindingCode::MembersOutdated, FindingSubject::Cluster, problem)
         .evidence(format!("An older version is on {}.", older.names()))
         .cost("Upgrades, the removal of images, large snapshot restores and changes of variables, tokens and replication are refused. While such a node runs, deploys and the moves and restores of volumes are refused too. While it leads the Swarm, no volume is backed up.")
         .next(older.remedy());

@@ -2,11 +2,11 @@
 
 use std::collections::BTreeSet;
 
-use swarmer_core::model::{ClusterStatus, Finding, MemberSummary, is_alive, list};
+use swarmer_core::model::{ClusterStatus, Finding, FindingCode, MemberSummary, is_alive, list};
 
+use crate::facts;
 use crate::volumes::local::{InUse, in_use, places};
 use crate::volumes::{ImmovableMount, Summary, VOLUMES_ANONYMOUS, pinned};
-use crate::{codes, facts};
 
 pub(super) fn findings(status: &ClusterStatus) -> Vec<Finding> {
     let places = places(status);
@@ -51,7 +51,7 @@ fn without_data(
     };
     let made = volume.here.volume.made.saturating_mul(1000);
     Some(
-        Finding::fails(codes::SERVICE_WITHOUT_DATA, service, format!("runs on {here} without its data"))
+        Finding::fails(FindingCode::ServiceWithoutData, service, format!("runs on {here} without its data"))
             .since(status.time.saturating_sub(made))
             .evidence(format!(
                 "The service started on {here} with an empty volume {name}. The volume with the data is on {there}."
@@ -80,7 +80,7 @@ fn on_one_machine(in_use: &[InUse<'_>], pinned: &[Summary]) -> Option<Finding> {
         .map(|volume| volume.service.as_str())
         .collect();
     let finding = Finding::warns(
-        codes::VOLUME_NOT_PINNED,
+        FindingCode::VolumeNotPinned,
         format!("the data of {}", list(&names)),
         "is on one machine only",
     );
@@ -105,7 +105,7 @@ fn in_anonymous_volumes(status: &ClusterStatus) -> Option<Finding> {
     let paths = mounts.iter();
     let paths = paths.map(|mount| format!("{} has data in {}", mount.service, mount.target));
     let finding = Finding::warns(
-        codes::VOLUME_ANONYMOUS,
+        FindingCode::VolumeAnonymous,
         format!("data of {}", list(&services)),
         "is in an anonymous volume",
     );
@@ -149,7 +149,7 @@ mod tests {
         let both = "cache has data in /data; db has data in /srv/data.";
         assert_eq!(found[0].evidence, both);
         status.members[3].status = "lapsed".into();
-        assert_eq!(findings(&status)[0].subject, "data of db");
+        assert_eq!(findings(&status)[0].subject.to_string(), "data of db");
     }
 
     #[test]

@@ -3,9 +3,8 @@
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 
-use swarmer_core::model::{ClusterStatus, Finding, MemberSummary, is_alive};
+use swarmer_core::model::{ClusterStatus, Finding, FindingCode, MemberSummary, is_alive};
 
-use crate::codes;
 use crate::proxy::zone::{PUBLIC_ZONE, PublicZone, ZoneReport};
 
 /// The problems of the name servers' own records, which need no probe.
@@ -16,7 +15,7 @@ pub fn record_findings(zone: &PublicZone) -> Vec<Finding> {
         if zone.aliases.contains(name) {
             findings.push(
                 Finding::warns(
-                    codes::ZONE_NAME_SERVER_ALIAS,
+                    FindingCode::ZoneNameServerAlias,
                     name,
                     "is a CNAME record, so resolvers such as BIND cannot find the zone",
                 )
@@ -25,7 +24,7 @@ pub fn record_findings(zone: &PublicZone) -> Vec<Finding> {
         }
         for address in addresses.intersection(&private) {
             findings.push(
-                Finding::warns(codes::ZONE_ADDRESS_PRIVATE, name, format!("resolves to the private address {address}, which visitors get beside the public ones"))
+                Finding::warns(FindingCode::ZoneAddressPrivate, name, format!("resolves to the private address {address}, which visitors get beside the public ones"))
                     .next("Make the servers' resolver return the public address for this name."),
             );
         }
@@ -65,15 +64,15 @@ impl<'s> ZoneHealth<'s> {
         let mut findings = record_findings(zone);
         for (name, addresses) in &zone.name_servers {
             findings.extend(zone.unresolved.contains(name).then(|| {
-                Finding::warns(codes::ZONE_RECORD_MISSING, name, "does not resolve")
+                Finding::warns(FindingCode::ZoneRecordMissing, name, "does not resolve")
                     .next("Add an A record with the public address of a server. A loopback address does not count.")
             }));
             for address in addresses.iter().copied() {
                 if self.fails(address, |report| &report.without_proxy) == Some(true) {
-                    findings.push(Finding::warns(codes::ZONE_ADDRESS_FAILING, name, format!("has no healthy proxy at {address}"))
+                    findings.push(Finding::warns(FindingCode::ZoneAddressFailing, name, format!("has no healthy proxy at {address}"))
                         .next("Check the server and its port 80. If the server is gone for good, change the record at once, because the address's next owner could answer for the zone."));
                 } else if self.fails(address, |report| &report.without_dns) == Some(true) {
-                    findings.push(Finding::warns(codes::ZONE_DNS_UNREACHABLE, name, format!("does not answer for {} at {address}", zone.name))
+                    findings.push(Finding::warns(FindingCode::ZoneDnsUnreachable, name, format!("does not answer for {} at {address}", zone.name))
                         .next("Open port 53 for UDP and TCP at your provider, and with `ufw allow 53`. The address must be that of a server."));
                 }
             }
@@ -97,7 +96,7 @@ impl<'s> ZoneHealth<'s> {
                 _ => format!("is delegated to {found}, but does not resolve"),
             };
             findings.push(
-                Finding::warns(codes::ZONE_DELEGATION_WRONG, &zone.name, problem).next(
+                Finding::warns(FindingCode::ZoneDelegationWrong, &zone.name, problem).next(
                     "Run `swarmer proxy zone` to see the records that the parent zone needs.",
                 ),
             );
@@ -117,7 +116,7 @@ impl<'s> ZoneHealth<'s> {
         if unlisted.len() > elsewhere.count() {
             findings.push(
                 Finding::warns(
-                    codes::ZONE_LACKS_SERVER,
+                    FindingCode::ZoneLacksServer,
                     &zone.name,
                     "lacks the record of a server",
                 )

@@ -20,6 +20,7 @@ use crate::deploys::History;
 use crate::deploys::project::is_in_cluster_registry;
 use crate::disk_limits;
 use crate::policy::{is_in_another_registry, without_digest};
+use crate::problem_code::ProblemCode;
 use crate::registry::{
     Digest, ImageName, ImageRecord, PREFIX, TagRecord, is_repository, manifest_key, tag_key,
 };
@@ -345,10 +346,7 @@ pub fn label_problems(stack: &Stack) -> impl Iterator<Item = StackProblem> {
     invalid.map(|(name, spec)| {
         let found = &spec.labels()[COPY_LABEL];
         let what = format!("{name}: {COPY_LABEL}: expected true or false, found {found}");
-        StackProblem {
-            service: Some(name.clone()),
-            ..StackProblem::failure("copy_label_invalid", what)
-        }
+        StackProblem::failure(ProblemCode::CopyLabelInvalid, what).of_service(name.clone())
     })
 }
 

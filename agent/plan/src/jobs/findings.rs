@@ -1,11 +1,11 @@
 //! The findings about scheduled jobs. Servers report them as a fact, because workers have no copy of the jobs.
 
-use swarmer_core::model::{ClusterStatus, Finding};
+use swarmer_core::model::{ClusterStatus, Finding, FindingCode, FindingSubject};
 use swarmer_core::state::State;
 
 use super::records::{Job, Run, RunState, all};
+use crate::facts;
 use crate::spec::job_labels::TIMEOUT_LABEL;
-use crate::{codes, facts};
 
 /// The most findings in one report.
 const REPORTED: usize = 50;
@@ -25,17 +25,17 @@ fn with_age(mut finding: Finding, began: Option<u64>, now: u64) -> Finding {
 
 /// The finding without its age, and the time at which its problem began.
 fn problem(name: &str, job: &Job) -> Option<(Finding, Option<u64>)> {
-    let subject = format!("job {name}");
+    let subject = FindingSubject::Job(name.to_owned());
     let (finding, began) = if job.is_removed || job.is_paused || job.is_stopped {
         return None;
     } else if let Some(error) = &job.error {
-        let finding = Finding::fails(codes::JOB_INVALID, subject, "cannot be scheduled")
+        let finding = Finding::fails(FindingCode::JobInvalid, subject, "cannot be scheduled")
             .evidence(error)
             .cost("No scheduled run of the job starts.")
             .next("Correct the service, and deploy it with `swarmer deploy` or `swarmer up`.");
         (finding, None)
     } else if let Some(run) = job.last_result().filter(|run| run.state.is_failure()) {
-        let finding = Finding::fails(codes::JOB_FAILED, subject, "has failed")
+        let finding = Finding::fails(FindingCode::JobFailed, subject, "has failed")
             .evidence(failure(job, run))
             .cost("The run is not retried. The job runs again at its next due time.")
             .next(format!(
@@ -53,17 +53,21 @@ fn problem(name: &str, job: &Job) -> Option<(Finding, Option<u64>)> {
         if skipped < SKIPPED_BEFORE_WARNING {
             return None;
         }
-        let finding = Finding::warns(codes::JOB_SKIPPING_RUNS, subject, "is skipping its runs")
-            .evidence(format!(
-                "The run of {} has not ended, so {skipped} due times were skipped.",
-                job.local_time(active.due)
-            ))
-            .cost("No new run starts until that run has ended.")
-            .steps([
-                format!("Run `swarmer job logs {name}` to see the output."),
-                format!("If the run hangs, stop it with `swarmer job stop {name}`."),
-                format!("Limit later runs with the label {TIMEOUT_LABEL}."),
-            ]);
+        let finding = Finding::warns(
+            FindingCode::JobSkippingRuns,
+            subject,
+            "is skipping its runs",
+        )
+        .evidence(format!(
+            "The run of {} has not ended, so {skipped} due times were skipped.",
+            job.local_time(active.due)
+        ))
+        .cost("No new run starts until that run has ended.")
+        .steps([
+            format!("Run `swarmer job logs {name}` to see the output."),
+            format!("If the run hangs, stop it with `swarmer job stop {name}`."),
+            format!("Limit later runs with the label {TIMEOUT_LABEL}."),
+        ]);
         (finding, active.started)
     };
     // A job's failure says nothing about the nodes, so it holds up neither an upgrade nor `--wait-healthy`.

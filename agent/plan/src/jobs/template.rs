@@ -4,6 +4,7 @@ use serde_json::{Value, json};
 use swarmer_core::config::distance;
 
 use super::schedule::Settings;
+use crate::problem_code::ProblemCode;
 use crate::spec::Spec;
 use crate::spec::job_labels::{CRON_LABEL, LABELS};
 use crate::spec::stack::{Condition, Stack};
@@ -14,11 +15,11 @@ pub fn prepare(stack: &mut Stack) -> Vec<StackProblem> {
     let mut problems = Vec::new();
     for (name, spec) in &mut stack.services {
         spec.move_job_labels();
-        let mut add = |problem: fn(&str, String) -> StackProblem, what: String| {
-            problems.push(StackProblem {
-                service: Some(name.clone()),
-                ..problem("job_settings", format!("{name}: {what}"))
-            });
+        let mut add = |problem: fn(ProblemCode, String) -> StackProblem, what: String| {
+            problems.push(
+                problem(ProblemCode::JobSettings, format!("{name}: {what}"))
+                    .of_service(name.clone()),
+            );
         };
         if let Some(error) = label_error(spec) {
             add(StackProblem::failure, error);

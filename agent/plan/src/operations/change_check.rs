@@ -9,7 +9,8 @@ use super::selection::name;
 use super::start_check::{self, StartRisk};
 use super::task::{Task, written_data};
 use crate::deploys::finished::{failure_code, is_finished};
-use crate::risks::{DATA_NOT_PINNED, DATA_STRANDED, Risk, WRITER_ADDED};
+use crate::problem_code::ProblemCode;
+use crate::risks::Risk;
 use crate::spec::node::Availability;
 use crate::spec::one_off::{is_run, is_run_of};
 use crate::spec::pins::ServiceVolumes;
@@ -53,7 +54,7 @@ pub struct ChangeCheck {
     /// What the operator has to confirm.
     pub risks: Vec<String>,
     /// The code of each of these risks, in the same order.
-    pub risk_codes: Vec<String>,
+    pub risk_codes: Vec<ProblemCode>,
     /// One more risk, with the code `writer_added`, unless the client sets the update order to `stop-first` while the change lasts.
     pub start_first_risk: Option<String>,
     /// For a scale: no node that accepts tasks meets the service's constraints, so a further replica could not start.
@@ -75,13 +76,15 @@ impl ChangeCheck {
     /// The risks apart from the update order.
     pub fn coded_risks(&self) -> Vec<Risk> {
         let risks = self.risk_codes.iter().zip(&self.risks);
-        risks.map(|(code, what)| Risk::new(code, what)).collect()
+        risks
+            .map(|(code, what)| Risk::new(code.clone(), what))
+            .collect()
     }
 
     /// The risks that a request for the change must accept.
     pub fn all_risks(&self) -> Vec<Risk> {
         let order = self.start_first_risk.iter();
-        let order = order.map(|what| Risk::new(WRITER_ADDED, what));
+        let order = order.map(|what| Risk::new(ProblemCode::WriterAdded, what));
         self.coded_risks().into_iter().chain(order).collect()
     }
 }
@@ -222,7 +225,7 @@ impl ServiceState<'_> {
         if has_run && present == 0 && replicas > 0 && !data.is_empty() {
             let data = data.join(", ");
             let what = format!("A `swarmer run` of {name} is still using {data}.");
-            return Some(Risk::new(WRITER_ADDED, what));
+            return Some(Risk::new(ProblemCode::WriterAdded, what));
         }
         // A template such as `{{.Task.Slot}}` gives each replica its own volume.
         data.retain(|source| !(source.contains("{{") && source.contains(".Task.")));
@@ -237,7 +240,7 @@ impl ServiceState<'_> {
         if volumes.pins.is_empty() && !volumes.writes.is_empty() {
             risk.push_str(" A replica on another node would get separate, empty data.");
         }
-        Some(Risk::new(WRITER_ADDED, risk))
+        Some(Risk::new(ProblemCode::WriterAdded, risk))
     }
 
     /// The risks of replacing the service's tasks with tasks of `spec`. `policy` is the field with the update order.
@@ -257,10 +260,10 @@ impl ServiceState<'_> {
         });
         let stranded = self
             .stranded_data()
-            .map(|problem| Risk::new(DATA_STRANDED, format!("{name} {problem}.")));
+            .map(|problem| Risk::new(ProblemCode::DataStranded, format!("{name} {problem}.")));
         let mut check = ChangeCheck::default();
         check.add(stranded);
-        check.add(unpinned.map(|what| Risk::new(DATA_NOT_PINNED, what)));
+        check.add(unpinned.map(|what| Risk::new(ProblemCode::DataNotPinned, what)));
         check.start_first_risk = (spec[policy]["Order"] == "start-first").then(|| {
             format!(
                 "{name} has the update order start-first, so its old and its new container would write to {} at the same time. That corrupts most databases.",

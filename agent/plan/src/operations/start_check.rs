@@ -2,7 +2,8 @@
 
 use super::stop::second_writer;
 use crate::deploys::finished::is_finished;
-use crate::risks::{DATA_MISSING, Risk, WRITER_ADDED};
+use crate::problem_code::ProblemCode;
+use crate::risks::Risk;
 use crate::spec::Spec;
 use crate::spec::stack::Stack;
 use crate::spec::stopped::{MISSING_DATA_LABEL, NOT_RESTORED};
@@ -19,8 +20,8 @@ pub enum StartRisk {
 impl StartRisk {
     pub fn into_risk(self) -> Risk {
         match self {
-            Self::MissingData(what) => Risk::new(DATA_MISSING, what),
-            Self::SecondWriter(what) => Risk::new(WRITER_ADDED, what),
+            Self::MissingData(what) => Risk::new(ProblemCode::DataMissing, what),
+            Self::SecondWriter(what) => Risk::new(ProblemCode::WriterAdded, what),
         }
     }
 }

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use swarmer_core::model::{ClusterStatus, is_alive};
 
 use crate::daemon_json::START_GUARD_MISSING;
+use crate::problem_code::ProblemCode;
 use crate::risks;
 use crate::spec::json::container_spec;
 use crate::spec::slow_stop::exclusive_data;
@@ -48,10 +49,7 @@ pub fn unguarded_problems(
         let what = format!(
             "{service} can run on {names}, where Docker has no start guard, so two of its containers can write to its data at once. `swarmer status` shows the cause as soon as the node has data"
         );
-        (!names.is_empty()).then(|| StackProblem {
-            service: Some((*service).clone()),
-            ..StackProblem::warning(risks::START_GUARD_MISSING, what)
-        })
+        (!names.is_empty()).then(|| StackProblem::warning(ProblemCode::StartGuardMissing, what).of_service((*service).clone()))
     });
     problems.collect()
 }
@@ -78,8 +76,8 @@ mod tests {
             let spec =
                 Spec(json!({ "TaskTemplate": { "Placement": { "Constraints": constraints } } }));
             let problems = unguarded_problems(&[(&name, &spec)], &unguarded, &nodes);
-            let codes: Vec<&str> = problems.iter().map(|risk| risk.code.as_str()).collect();
-            let expected = is_risk.then_some(risks::START_GUARD_MISSING);
+            let codes: Vec<_> = problems.into_iter().map(|risk| risk.code).collect();
+            let expected = is_risk.then_some(ProblemCode::StartGuardMissing);
             assert_eq!(codes, Vec::from_iter(expected), "{constraints}");
         }
     }

@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 use swarmer_core::state::Record;
 
 use super::resources::{Kind, Resource, claims, driver_volumes, stack_claims, uses};
+use crate::problem_code::ProblemCode;
 use crate::spec::Spec;
 use crate::spec::stack::Stack;
 use crate::stacks::stack_changes::StackProblem;
@@ -155,10 +156,10 @@ impl Owners {
                     "a deployer of stack {other} has created {wanted}, and has access to it: \
                      choose another name, or declare it with `external: true` to share it"
                 );
-                StackProblem::failure("object_of_other_stack", text)
+                StackProblem::failure(ProblemCode::ObjectOfOtherStack, text)
             } else {
                 let text = format!("a deployer of stack {other} also uses {wanted}");
-                StackProblem::warning("object_shared", text)
+                StackProblem::warning(ProblemCode::ObjectShared, text)
             });
         }
         problems

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use serde_json::{Value, json};
 
+use crate::problem_code::ProblemCode;
 use crate::services::registrator::{container_metadata, given_names, given_routes, is_route_tag};
 use crate::spec::labels::{ALLOWED_NAMES, ALLOWED_ROUTES};
 use crate::spec::stack::Stack;
@@ -79,7 +80,7 @@ pub fn limit_route_tags(
                 "{name} keeps its tags for Traefik or Fabio, but only an operator may add or change such tags"
             );
             plan.problems
-                .push(StackProblem::warning("route_tags_kept", what));
+                .push(StackProblem::warning(ProblemCode::RouteTagsKept, what));
         }
         allow_routes(spec, tags);
     }

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::resources::{Kind, claims};
-use crate::risks::{HOST_DROPPED, NAME_AMBIGUOUS};
+use crate::problem_code::ProblemCode;
 use crate::spec::labels::STACK_LABEL;
 use crate::spec::stack::Stack;
 use crate::spec::{Service, Spec};
@@ -24,14 +24,11 @@ pub fn side_effects(stack: &Stack, services: &[Service]) -> Vec<StackProblem> {
     let mut problems = Vec::new();
     for spec in replaced {
         let name = spec.name();
-        problems.extend(hosts(spec).difference(&served).map(|host| StackProblem {
-            service: Some(name.to_owned()),
-            ..StackProblem::warning(HOST_DROPPED, format!("{name} stops serving {host}. To add a host name, list the old one too. For a separate stack, add --name"))
-        }));
+        problems.extend(hosts(spec).difference(&served).map(|host| StackProblem::warning(ProblemCode::HostDropped, format!("{name} stops serving {host}. To add a host name, list the old one too. For a separate stack, add --name")).of_service(name)));
     }
     for (alias, other) in &ambiguous(&stack.name, &after) - &ambiguous(&stack.name, &before) {
         let problem = StackProblem::warning(
-            NAME_AMBIGUOUS,
+            ProblemCode::NameAmbiguous,
             format!(
                 "the name {alias} would lead to services of both {} and {other}, which share a network: rename one of them, or share only a separate network",
                 stack.name
@@ -106,7 +103,7 @@ mod tests {
         )
     }
 
-    fn codes(present: &[Spec], wanted: &[Spec]) -> Vec<String> {
+    fn codes(present: &[Spec], wanted: &[Spec]) -> Vec<ProblemCode> {
         let services = wanted
             .iter()
             .map(|spec| (spec.name().to_owned(), spec.clone()))
@@ -133,7 +130,7 @@ mod tests {
         .map(|(name, networks)| spec(name, networks, "x.example.com"));
         let all = [theirs, own, web];
         assert!(codes(&all[..1], &all[1..2]).is_empty());
-        assert_eq!(codes(&all[..1], &all[1..]), [NAME_AMBIGUOUS]);
+        assert_eq!(codes(&all[..1], &all[1..]), [ProblemCode::NameAmbiguous]);
         assert!(codes(&all, &all[1..]).is_empty());
     }
 
@@ -142,7 +139,7 @@ mod tests {
         let web = |hosts| [spec("b_web", &[], hosts)];
         assert_eq!(
             codes(&web("a.example.com"), &web("b.example.com")),
-            [HOST_DROPPED]
+            [ProblemCode::HostDropped]
         );
         assert!(codes(&web("a.example.com"), &web("a.example.com b.example.com")).is_empty());
     }

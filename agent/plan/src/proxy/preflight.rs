@@ -6,6 +6,7 @@ use super::labels::{ALLOW, CREATED, FORWARD_AUTH, HOST, LOGIN, is_ours, misspell
 use super::setting::Setting;
 use super::sites::{auth_service_names, sites};
 use crate::access::containers::parse_access;
+use crate::problem_code::ProblemCode;
 use crate::risks;
 use crate::spec::Spec;
 use crate::spec::json::{container_spec, labels};
@@ -62,9 +63,9 @@ impl Preflight {
                 let uses_proxy = labels(spec).any(|(key, _)| misspelled(key).is_some());
                 let what = format!("{}: {}", problem.service, problem.what);
                 let code = if found.taken.contains(&problem.what) {
-                    risks::HOST_TAKEN
+                    ProblemCode::HostTaken
                 } else {
-                    "proxy_label_invalid"
+                    ProblemCode::ProxyLabelInvalid
                 };
                 let problem =
                     stack_problem(code, &problem.service, what, problem.closed && uses_proxy);
@@ -80,16 +81,19 @@ impl Preflight {
                 let what = format!(
                     "{name}: {API_LABEL}: expected full, read, catalog or off, found {value:?}"
                 );
-                preflight
-                    .problems
-                    .push(stack_problem("api_label_invalid", name, what, true));
+                preflight.problems.push(stack_problem(
+                    ProblemCode::ApiLabelInvalid,
+                    name,
+                    what,
+                    true,
+                ));
             }
         }
         let mut own = found.sites;
         own.retain(|site| wanted.contains_key(&site.name) && !site.closed && !is_traefik);
         if setting.is_none() && own.iter().any(|site| !site.places.is_empty()) {
             let disabled = "the proxy is disabled, so the stack's host names are not served yet: enable it with `swarmer proxy on --ca letsencrypt`";
-            let disabled = StackProblem::warning("proxy_disabled", disabled.to_owned());
+            let disabled = StackProblem::warning(ProblemCode::ProxyDisabled, disabled.to_owned());
             preflight.problems.push(disabled);
         }
         if setting.is_none() || is_traefik {
@@ -115,7 +119,7 @@ impl Preflight {
         let mut report = |known: &str, what: String| {
             let would_be_open = is_public && !is_traefik && ACCESS_LABELS.contains(&known);
             let problem = stack_problem(
-                "proxy_label_ignored",
+                ProblemCode::ProxyLabelIgnored,
                 name,
                 format!("{name}: {what}"),
                 would_be_open,
@@ -155,7 +159,7 @@ impl Preflight {
                     other.name
                 );
                 self.problems
-                    .push(StackProblem::warning("auth_service_removed", what));
+                    .push(StackProblem::warning(ProblemCode::AuthServiceRemoved, what));
             }
         }
     }
@@ -178,18 +182,16 @@ impl Preflight {
                 );
                 // A service that already publishes the port can still be updated.
                 self.problems
-                    .push(stack_problem("port_of_proxy", name, what, !has_it));
+                    .push(stack_problem(ProblemCode::PortOfProxy, name, what, !has_it));
             }
         }
     }
 }
 
-fn stack_problem(code: &str, service: &str, what: String, fails: bool) -> StackProblem {
-    StackProblem {
-        fails,
-        service: Some(service.to_owned()),
-        ..StackProblem::warning(code, what)
-    }
+fn stack_problem(code: ProblemCode, service: &str, what: String, fails: bool) -> StackProblem {
+    StackProblem::warning(code, what)
+        .failing_if(fails)
+        .of_service(service)
 }
 
 /// The service as the Swarm will report it after the deploy.
@@ -271,7 +273,7 @@ mod tests {
                 .contains("used by the older service old")
         );
         let wrong = Preflight::of(&[], &wanted("http://a", 8080), Some(&open()), None);
-        assert!(wrong.problems[0].fails && !preflight.problems[0].fails);
+        assert!(wrong.problems[0].fails() && !preflight.problems[0].fails());
     }
 
     fn labelled(key: &str, value: &str) -> BTreeMap<String, Spec> {
@@ -332,7 +334,7 @@ mod tests {
         ] {
             let problems = Preflight::of(&[], &stack, Some(&setting), None).problems;
             assert_eq!(problems.len(), 1, "{problems:?}");
-            assert!(problems[0].what.contains(hint) && problems[0].fails == fails);
+            assert!(problems[0].what.contains(hint) && problems[0].fails() == fails);
         }
     }
 
@@ -343,7 +345,7 @@ mod tests {
             let preflight = Preflight::of(present, &stack, setting, None);
             let mut ports = preflight.problems.iter();
             let port = ports.find(|problem| problem.what.contains("port 443"));
-            port.map(|problem| problem.fails)
+            port.map(|problem| problem.fails())
         };
         assert_eq!(fails(&[], Some(&open())), Some(true));
         assert_eq!(fails(&[], None), None);

@@ -207,7 +207,7 @@ pub(super) fn apply(state: &mut State, clock: u64, op: Op) -> Result<(), StateEr
 fn cancel_jobs(volume: &mut Volume) {
     volume.job = None;
     volume.request = None;
-    volume.blocked = None;
+    volume.unblock();
     volume.stopped = false;
     // The restored volume is replicated again, and a host that still has a replica sets it aside.
     volume.pair = None;

@@ -11,6 +11,7 @@ use swarmer_core::model::Ports;
 use swarmer_core::proxy::protocol::PORT;
 
 use super::stack_changes::{StackPlan, StackProblem};
+use crate::problem_code::ProblemCode;
 use crate::risks;
 use crate::spec::pins::pinned_by;
 use crate::spec::stack::Stack;
@@ -62,11 +63,11 @@ impl UsedPorts<'_> {
                 let Some(what) = conflict(name, port, listeners) else {
                     continue;
                 };
-                problems.push(StackProblem {
-                    fails: is_added(plan, name, port),
-                    service: Some(name.clone()),
-                    ..StackProblem::warning("port_of_agent", what)
-                });
+                problems.push(
+                    StackProblem::warning(ProblemCode::PortOfAgent, what)
+                        .failing_if(is_added(plan, name, port))
+                        .of_service(name.clone()),
+                );
             }
         }
         problems
@@ -173,10 +174,7 @@ fn ssh_warning(service: &str, port: PortView) -> Option<StackProblem> {
         let what = format!(
             "service {service} publishes port {SSH_PORT}/tcp through the routing mesh, which takes over that port on every node: if sshd uses it, publish another port"
         );
-        StackProblem {
-            service: Some(service.to_owned()),
-            ..StackProblem::warning(risks::PORT_OF_SSH, what)
-        }
+        StackProblem::warning(ProblemCode::PortOfSsh, what).of_service(service)
     })
 }
 

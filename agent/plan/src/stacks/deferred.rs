@@ -4,6 +4,7 @@
 use serde_json::Value;
 
 use super::stack_changes::{ServiceChanges, StackProblem};
+use crate::problem_code::ProblemCode;
 use crate::spec::Spec;
 use crate::spec::json::{container_spec, items, items_mut, string};
 use crate::spec::labels::SHARED_LABEL;
@@ -54,10 +55,8 @@ pub fn keep_keys_readable(present: &Spec, wanted: &mut Spec) -> Option<StackProb
     let what = format!(
         "all users of {name} can still read {kept}, because the program may not run as root. For a private mode, set `user:`"
     );
-    (!kept.is_empty()).then(|| StackProblem {
-        service: Some(name),
-        ..StackProblem::warning("setting_deferred", what)
-    })
+    (!kept.is_empty())
+        .then(|| StackProblem::warning(ProblemCode::SettingDeferred, what).of_service(name))
 }
 
 /// Gives the shipped files that are to become private their `old` owner and mode, and returns their paths.
@@ -124,16 +123,13 @@ pub fn warning(changes: &ServiceChanges) -> StackProblem {
     let name = &changes.name;
     let mut keys = changes.keys();
     keys.retain(|key| !key.starts_with("deploy."));
-    StackProblem {
-        service: Some(name.clone()),
-        ..StackProblem::warning(
-            "setting_deferred",
+    StackProblem::warning(
+            ProblemCode::SettingDeferred,
             format!(
                 "{name} has data, so it is not restarted for settings that earlier versions of Swarmer ignored: {}. They apply with the service's next change",
                 keys.join(", ")
             ),
-        )
-    }
+        ).of_service(name.clone())
 }
 
 #[cfg(test)]

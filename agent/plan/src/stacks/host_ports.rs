@@ -3,6 +3,7 @@
 use std::net::Ipv4Addr;
 
 use super::stack_changes::{StackPlan, StackProblem};
+use crate::problem_code::ProblemCode;
 use crate::spec::stack::Stack;
 use crate::spec::views::PortView;
 
@@ -16,7 +17,7 @@ pub fn closed_ports(address: Ipv4Addr, stack: &Stack, plan: &StackPlan) -> Vec<S
             "{} publishes a port in host mode, which answers at the floating IP address {address} only while the holder runs one of its tasks. Use the address of its node.",
             spec.name()
         );
-        StackProblem::warning("port_not_floating", what)
+        StackProblem::warning(ProblemCode::PortNotFloating, what)
     });
     warnings.collect()
 }

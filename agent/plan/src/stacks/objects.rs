@@ -7,6 +7,7 @@ use ipnet::IpNet;
 use serde_json::Value;
 
 use super::stack_changes::StackProblem;
+use crate::problem_code::ProblemCode;
 use crate::risks;
 use crate::spec::checksum::checksum;
 use crate::spec::json::{entries, items, string};
@@ -27,11 +28,9 @@ pub struct Strictness<'s> {
 }
 
 impl Strictness<'_> {
-    fn problem(self, code: &str, users: &[&str], what: String) -> StackProblem {
-        StackProblem {
-            fails: self.refuses && !users.iter().any(|name| self.unedited.contains(*name)),
-            ..StackProblem::warning(code, what)
-        }
+    fn problem(self, code: ProblemCode, users: &[&str], what: String) -> StackProblem {
+        StackProblem::warning(code, what)
+            .failing_if(self.refuses && !users.iter().any(|name| self.unedited.contains(*name)))
     }
 }
 
@@ -102,11 +101,11 @@ impl<'n> Networks<'n> {
             let keys = keys.join(", ");
             let what = format!("network {name} exists with other settings ({keys}), and Docker cannot change a network");
             if !self.is_own(network) {
-                return Some(StackProblem::warning("network_changed", format!(
+                return Some(StackProblem::warning(ProblemCode::NetworkChanged, format!(
                     "{what}. It belongs to no stack or to another one, and is used as it is"
                 )));
             }
-            (!users.is_empty()).then(|| strictness.problem("network_changed", &users, format!(
+            (!users.is_empty()).then(|| strictness.problem(ProblemCode::NetworkChanged, &users, format!(
                 "{what}: give the network another name in the Compose file, which restarts {}, or first run `swarmer down`, which keeps the data",
                 users.join(", ")
             )))
@@ -171,7 +170,7 @@ pub fn missing_external_volume(name: &str) -> StackProblem {
     );
     StackProblem {
         subject: Some(name.to_owned()),
-        ..StackProblem::warning(risks::EXTERNAL_VOLUME_MISSING, what)
+        ..StackProblem::warning(ProblemCode::ExternalVolumeMissing, what)
     }
 }
 
@@ -196,7 +195,7 @@ pub fn volume_problems(
         }
         let users = declared_mounts(stack).filter(|(_, other)| other.source() == name);
         let users: Vec<&str> = users.map(|(service, _)| service).collect();
-        let problem = strictness.problem("volume_changed", &users, format!(
+        let problem = strictness.problem(ProblemCode::VolumeChanged, &users, format!(
             "volume {name} exists on {} with another driver or other driver_opts, and Docker cannot change a volume: give the volume another name in the Compose file. The old volume and its data stay",
             nodes.join(", ")
         ));
@@ -226,7 +225,7 @@ pub fn other_writers(stack: &Stack, services: &[Service]) -> Vec<StackProblem> {
             let mut writers = others
                 .iter()
                 .filter(|service| !is_run(&service.name) && service.writes.contains(volume));
-            problems.extend(writers.next().map(|other| StackProblem::warning(risks::VOLUME_OF_OTHER_STACK, format!(
+            problems.extend(writers.next().map(|other| StackProblem::warning(ProblemCode::VolumeOfOtherStack, format!(
                 "{name} would write to volume {volume}, which {} uses too. Two writers corrupt most databases: remove the volume's fixed `name:`, or put a variable into it",
                 other.name
             ))));

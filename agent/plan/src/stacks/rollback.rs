@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use swarmer_core::model::list;
 
-use crate::risks::VOLUME_ABANDONED;
+use crate::problem_code::ProblemCode;
 use crate::spec::Spec;
 use crate::spec::stack::Stack;
 use crate::spec::stopped::MISSING_DATA_LABEL;
@@ -89,7 +89,7 @@ pub fn abandoned_data(target: &Stack, present: &BTreeMap<String, Spec>) -> Optio
             list(&Vec::from_iter(older)),
             list(&Vec::from_iter(newer))
         );
-        StackProblem::warning(VOLUME_ABANDONED, what)
+        StackProblem::warning(ProblemCode::VolumeAbandoned, what)
     })
 }
 

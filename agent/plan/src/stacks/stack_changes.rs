@@ -2,6 +2,7 @@
 
 pub mod canonical;
 pub mod facts;
+mod problem;
 mod risks;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -11,8 +12,11 @@ use std::time::Duration;
 use facts::{Fact, facts};
 use serde::{Deserialize, Serialize};
 
+use crate::problem_code::ProblemCode;
 use crate::spec::Spec;
 use crate::spec::json::string;
+
+pub use problem::{ProblemSeverity, StackProblem};
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StackPlan {
@@ -88,12 +92,12 @@ impl StackPlan {
                 .any(|service| service.name == *name && service.act == Act::Keep)
         };
         let unplaced = self.problems.iter_mut().filter(|problem| {
-            problem.code == StackProblem::PLACEMENT_UNMET
+            problem.code == ProblemCode::PlacementUnmet
                 && problem.service.as_ref().is_some_and(is_kept)
         });
         unplaced
             .filter_map(|problem| {
-                problem.fails = false;
+                problem.severity = ProblemSeverity::Warning;
                 problem.service.clone()
             })
             .collect()
@@ -102,56 +106,6 @@ impl StackPlan {
     pub fn changes(&self) -> bool {
         let stays = |service: &ServiceChanges| matches!(service.act, Act::Keep | Act::Leave);
         !self.made.is_empty() || !self.services.iter().all(stays)
-    }
-}
-
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct StackProblem {
-    /// The kind of problem, which programs compare instead of the wording.
-    #[serde(default, skip_serializing_if = "String::is_empty")]
-    pub code: String,
-    /// The deploy is refused. Otherwise the problem is a risk or a warning.
-    pub fails: bool,
-    /// The deploy is refused unless the request accepts the code.
-    #[serde(rename = "risk", default, skip_serializing_if = "std::ops::Not::not")]
-    pub is_risk: bool,
-    pub what: String,
-    /// What the problem is about within its service, such as a path. A remembered acceptance covers only this subject.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub subject: Option<String>,
-    /// Which service it is about, by its name in Docker.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub service: Option<String>,
-    /// The service's line in the Compose file.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub line: Option<usize>,
-}
-
-impl StackProblem {
-    /// The registry has answered that a service's image does not exist.
-    pub const IMAGE_MISSING: &str = "image_missing";
-    /// An outside image has no copy in the cluster's registry. Only the answer for a stack without changes has this.
-    pub const IMAGE_NOT_COPIED: &str = "image_not_copied";
-    pub const PLACEMENT_UNMET: &str = "placement_unmet";
-    /// A remark about the Compose file, which stays true until the file changes.
-    pub const NOTE: &str = "stack_note";
-    pub fn failure(code: &str, what: String) -> Self {
-        Self {
-            code: code.to_owned(),
-            fails: true,
-            is_risk: false,
-            what,
-            subject: None,
-            service: None,
-            line: None,
-        }
-    }
-
-    pub fn warning(code: &str, what: String) -> Self {
-        Self {
-            fails: false,
-            ..Self::failure(code, what)
-        }
     }
 }
 

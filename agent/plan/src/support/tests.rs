@@ -1,4 +1,4 @@
-use swarmer_core::model::{FailingInstance, FailingService, Finding, MemberSummary};
+use swarmer_core::model::{FailingInstance, FailingService, Finding, FindingCode, MemberSummary};
 
 use super::*;
 
@@ -87,7 +87,9 @@ fn t18_the_status_has_no_output_of_a_check() {
                 ..FailingInstance::default()
             }],
         }],
-        findings: vec![Finding::fails("", "db", "is down").evidence("s1: planted")],
+        findings: vec![
+            Finding::fails(FindingCode::default(), "db", "is down").evidence("s1: planted"),
+        ],
         members: vec![MemberSummary {
             report: report
                 .map(|(key, value)| (key.to_owned(), value.to_owned()))

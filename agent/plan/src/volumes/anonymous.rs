@@ -6,7 +6,8 @@ use serde_json::{Value, json};
 use swarmer_core::paths::normalized;
 
 use super::holdings::ImmovableMount;
-use crate::risks::{ANONYMOUS_DATA_LOST, DATA_PER_REPLICA, Risk};
+use crate::problem_code::ProblemCode;
+use crate::risks::Risk;
 use crate::spec::Spec;
 use crate::spec::labels::{CACHE_LABEL, STACK_LABEL};
 use crate::spec::pins::ServiceVolumes;
@@ -156,7 +157,7 @@ pub fn lost_with_task(spec: &Spec, with_files: &[ImmovableMount]) -> Vec<Risk> {
     let is_single = ServiceVolumes::of(name, spec).replicas == Some(1);
     let paths = paths_with_files(name, with_files).into_iter();
     let lost = paths.filter(|path| is_single && !spec.is_marked(path, CACHE_LABEL));
-    lost.map(|path| Risk::new(ANONYMOUS_DATA_LOST, describe_loss(name, &path)))
+    lost.map(|path| Risk::new(ProblemCode::AnonymousDataLost, describe_loss(name, &path)))
         .collect()
 }
 
@@ -185,25 +186,24 @@ pub fn anonymous_volume_problems(
             );
             let (code, what) = if !lost.contains(&path) {
                 (
-                    "volume_anonymous",
+                    ProblemCode::VolumeAnonymous,
                     format!(
                         "{name} has an anonymous volume at {path}, which is not backed up: {remedy}"
                     ),
                 )
             } else if is_unnamed(spec, &path) {
                 (
-                    DATA_PER_REPLICA,
+                    ProblemCode::DataPerReplica,
                     format!(
                         "Each task of {name} has files in its own anonymous volume at {path}, and every update deletes them. To keep such files, {remedy}."
                     ),
                 )
             } else {
-                (ANONYMOUS_DATA_LOST, describe_loss(name, &path))
+                (ProblemCode::AnonymousDataLost, describe_loss(name, &path))
             };
             problems.push(StackProblem {
-                service: Some(name.clone()),
                 subject: Some(path),
-                ..StackProblem::warning(code, what)
+                ..StackProblem::warning(code, what).of_service(name.clone())
             });
         }
     }
@@ -231,7 +231,7 @@ mod tests {
             &[("postgres".into(), declared)].into(),
             &[],
         );
-        assert!(problems.iter().all(|problem| !problem.fails));
+        assert!(problems.iter().all(|problem| !problem.fails()));
         problems.into_iter().map(|problem| problem.what).collect()
     }
 

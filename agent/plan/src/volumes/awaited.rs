@@ -9,13 +9,11 @@ use swarmer_core::model::size;
 
 use super::pin_records::Pins;
 use super::placement::Placement;
-use super::records::{Repository, Volume, VolumeJobKind};
+use super::records::{BlockedCode, Repository, Volume, VolumeJobKind};
 use super::scheduler::{Job, Next};
 use super::view::{Node, VolumesInput};
 use crate::spec::pins::groups;
 
-/// The beginning of [`Volume::blocked`] for a volume that waits for its backup.
-pub const AWAITS_RESTORE: &str = "the volume waits for its restore";
 /// The pause after a failed attempt, in milliseconds. Each attempt downloads the whole backup.
 const RETRY_AFTER: u64 = 60_000;
 
@@ -69,7 +67,12 @@ fn decide(view: &VolumesInput<'_>, names: &BTreeSet<String>) -> Option<Next> {
             .filter_map(|(name, volume)| Some((name, volume, view.pins.awaited(name, volume)?)))
     };
     let (name, volume, backup) = awaited().next()?;
-    let blocked = |why: &str| Next::Blocked(format!("{AWAITS_RESTORE}, because {why}"));
+    let blocked = |why: &str| {
+        Next::Blocked(
+            format!("the volume waits for its restore, because {why}"),
+            Some(BlockedCode::AwaitsRestore),
+        )
+    };
     let failure = volume.failures.get(&VolumeJobKind::Restore);
     if failure.is_some_and(|failure| view.now.abs_diff(failure.time) < RETRY_AFTER) {
         return Some(blocked(
@@ -212,6 +215,11 @@ mod tests {
             match super::super::next(&view, &names) {
                 Next::Start(Job::Restore { to, .. }) => {
                     format!("restore on {}", view.node(to).unwrap().name)
+                }
+                Next::Blocked(why, Some(BlockedCode::AwaitsRestore)) => {
+                    // Version 0.8.0 looks for this sentence instead of the code.
+                    assert!(why.starts_with("the volume waits for its restore"));
+                    why
                 }
                 other => format!("{other:?}"),
             }

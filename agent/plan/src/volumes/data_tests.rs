@@ -9,9 +9,7 @@ use super::local::LOCAL_VOLUMES;
 use super::unmovable::{SWARM_HOST_DATA, lost_by_drain, lost_with};
 use super::*;
 use crate::facts;
-use crate::risks::{
-    ANONYMOUS_DATA_LOST, DATA_PER_REPLICA, HOST_DATA_LEFT_BEHIND, VOLUME_REPLACED, WRITER_ADDED,
-};
+use crate::problem_code::ProblemCode;
 use crate::spec::host_data::HostData;
 use crate::spec::stack::Stack;
 use crate::spec::{Service, Spec, Task};
@@ -89,7 +87,7 @@ fn status(reports: [&[(&str, &str)]; 2]) -> ClusterStatus {
 #[test]
 fn v10_a_host_directory_holds_its_service() {
     let [w1, w2, gone] = ["w1", "w2", "gone"].map(|host| format!("node.hostname == {host}"));
-    let left = Some(HOST_DATA_LEFT_BEHIND);
+    let left = Some(ProblemCode::HostDataLeftBehind);
     for (before, name, wanted, host, risk) in [
         (
             on_host(1, &[]),
@@ -117,15 +115,21 @@ fn v10_a_host_directory_holds_its_service() {
             "shop_db",
             on_host(1, &[&w2]),
             Some("w2"),
-            left,
+            left.clone(),
         ),
-        (on_host(1, &[&gone]), "shop_db", on_host(1, &[]), None, left),
+        (
+            on_host(1, &[&gone]),
+            "shop_db",
+            on_host(1, &[]),
+            None,
+            left.clone(),
+        ),
         (
             on_host(2, &[]),
             "shop_db",
             on_host(3, &[]),
             None,
-            Some(DATA_PER_REPLICA),
+            Some(ProblemCode::DataPerReplica),
         ),
         (
             on_host(1, &[&w1]),
@@ -146,7 +150,7 @@ fn v10_a_host_directory_holds_its_service() {
         plan.problems = risks;
         holds.after_plan(&mut stack, &mut plan);
         assert_eq!(stack.services[name].required_host(), host, "{before}");
-        let codes = plan.problems.iter().map(|problem| problem.code.as_str());
+        let codes = plan.problems.iter().map(|problem| problem.code.clone());
         assert_eq!(Vec::from_iter(codes), Vec::from_iter(risk), "{before}");
     }
     assert_eq!(due_holds(&running(&on_host(1, &[]))), [("shop_db", "w1")]);
@@ -199,7 +203,7 @@ fn v10_the_node_of_a_host_directory_outlives_its_service() {
         protected: &BTreeSet::new(),
     };
     let risks = holds.before_plan(&mut stack("shop_db", on_host(1, &[])));
-    assert_eq!(risks[0].code, HOST_DATA_LEFT_BEHIND);
+    assert_eq!(risks[0].code, ProblemCode::HostDataLeftBehind);
 }
 
 #[test]
@@ -213,25 +217,25 @@ fn v10_other_data_or_a_second_writer_is_a_risk() {
             volume("db", 1),
             "shop_db",
             volume("db2", 1),
-            Some(VOLUME_REPLACED),
+            Some(ProblemCode::VolumeReplaced),
         ),
         (
             volume("db", 1),
             "shop_renamed",
             volume("db2", 1),
-            Some(VOLUME_REPLACED),
+            Some(ProblemCode::VolumeReplaced),
         ),
         (
             on_host(1, &[]),
             "shop_db",
             volume("db", 1),
-            Some(VOLUME_REPLACED),
+            Some(ProblemCode::VolumeReplaced),
         ),
         (
             on_host(1, &[]),
             "shop_db",
             on_host(2, &[]),
-            Some(WRITER_ADDED),
+            Some(ProblemCode::WriterAdded),
         ),
         (on_host(2, &[]), "shop_db", on_host(3, &[]), None),
         (on_host(1, &[]), "shop_db", shared, None),
@@ -242,7 +246,7 @@ fn v10_other_data_or_a_second_writer_is_a_risk() {
         let mut risks = replaced_data(&stack, &present, &plan, |_, _| false);
         risks.extend(added_writers(&stack, &present));
         assert_eq!(
-            risks.first().map(|risk| risk.code.as_str()),
+            risks.first().map(|risk| risk.code.clone()),
             risk,
             "{present:?}"
         );
@@ -283,7 +287,7 @@ fn v10_a_deploy_does_not_choose_between_two_directories() {
         let key = LOCAL_VOLUMES.key;
         let status = status([&[(key, "data=2/db")], &[(key, other)]]);
         let problems = ambiguous_pins(&["data".to_owned()].into(), &status);
-        assert_eq!(problems.iter().any(|problem| problem.fails), is_refused);
+        assert_eq!(problems.iter().any(|problem| problem.fails()), is_refused);
     }
 }
 
@@ -299,9 +303,9 @@ fn v10_an_anonymous_volume_gets_a_name_when_its_task_is_replaced() {
     }];
     let images = ImageVolumes::new();
     for (replicas, image, code) in [
-        (1, "db", "volume_anonymous"),
-        (1, "db:2", ANONYMOUS_DATA_LOST),
-        (2, "db:2", DATA_PER_REPLICA),
+        (1, "db", ProblemCode::VolumeAnonymous),
+        (1, "db:2", ProblemCode::AnonymousDataLost),
+        (2, "db:2", ProblemCode::DataPerReplica),
     ] {
         let before = spec(("volume", ""), replicas, &[]);
         let mut file = stack("shop_db", before.clone());
@@ -345,7 +349,10 @@ fn v10_a_restart_that_deletes_files_is_a_risk() {
     let files = json!([{ "service": "shop_db", "target": "/data" }]);
     let files: Vec<ImmovableMount> = serde_json::from_value(files).unwrap();
     let mut cache = spec(("volume", ""), 1, &[]);
-    assert_eq!(lost_with_task(&cache, &files)[0].code, ANONYMOUS_DATA_LOST);
+    assert_eq!(
+        lost_with_task(&cache, &files)[0].code,
+        ProblemCode::AnonymousDataLost
+    );
     assert_eq!(lost_with_task(&cache, &[]), []);
     cache["Labels"] = json!({ "swarmer.cache": "/data" });
     assert_eq!(lost_with_task(&cache, &files), []);

@@ -7,6 +7,7 @@ use swarmer_core::model::{ClusterStatus, list};
 
 use super::local::places;
 use super::stack_pins::StackPins;
+use crate::problem_code::ProblemCode;
 use crate::spec::Spec;
 use crate::spec::json::items_mut;
 use crate::spec::labels::{CACHE_LABEL, FINISHED_LABEL};
@@ -100,7 +101,7 @@ pub fn ambiguous_pins(volumes: &BTreeSet<String>, status: &ClusterStatus) -> Vec
             "volume {volume} is in use on {node}, but also has data on {}: to keep the data in use, run `swarmer volume pin {volume}`; otherwise first move its service back, as `swarmer status` shows",
             list(&others)
         );
-        (!others.is_empty()).then(|| StackProblem::failure("volume_ambiguous", what))
+        (!others.is_empty()).then(|| StackProblem::failure(ProblemCode::VolumeAmbiguous, what))
     });
     problems.collect()
 }

@@ -5,12 +5,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use swarmer_core::model::{Finding, list};
+use swarmer_core::model::{Finding, FindingCode, FindingSubject, list};
 
 use super::pin_records::{PinState, StrayTask};
 use super::records::Volume;
 use super::view::{Node, VolumesInput};
-use crate::codes;
 use crate::spec::pins::{ServiceVolumes, constraint};
 
 /// For this long, status fails because a task wrote to another directory, unless an operator acknowledges it.
@@ -52,8 +51,8 @@ pub fn review(view: &VolumesInput<'_>) -> Review {
             .findings
             .extend(unreplicated.get(name.as_str()).map(|service| {
                 Finding::warns(
-                    codes::VOLUME_NOT_REDUNDANT,
-                    format!("volume {name}"),
+                    FindingCode::VolumeNotRedundant,
+                    FindingSubject::Volume(name.to_owned()),
                     format!("would not survive the loss of {}", home.name),
                 )
                 .evidence("It is not replicated, unlike other volumes of its stack.")
@@ -193,7 +192,7 @@ impl Pin<'_> {
     /// The findings about tasks on the owner that use another directory than the pinned one.
     fn owner_findings(&self, state: &PinState, owner: &str) -> Vec<Finding> {
         let name = self.name;
-        let subject = format!("volume {}", self.name);
+        let subject = FindingSubject::Volume(self.name.to_owned());
         let quarantine = |volume: &str| {
             let path = self.owner?.holding(volume).quarantine?;
             Some(format!(
@@ -204,7 +203,7 @@ impl Pin<'_> {
         if let Some(evidence) = quarantine(name)
             && self.view.is_replaced(name, self.volume)
         {
-            found.push(Finding::fails(codes::VOLUME_REPLACED, &subject, format!("was replaced on {owner}, and a task started on the new directory"))
+            found.push(Finding::fails(FindingCode::VolumeReplaced, subject.clone(), format!("was replaced on {owner}, and a task started on the new directory"))
                 .evidence(evidence)
                 .cost("No task can start, and what that task wrote is not in the volume.")
                 .next(format!("To restore the newest backup, run `swarmer volume restore {name}`. To use the directory that was set aside, run `swarmer volume move {name} {owner}`.")));
@@ -220,7 +219,7 @@ impl Pin<'_> {
             } else {
                 format!("The service mounts the volume {own} instead, so its tasks cannot run.")
             };
-            found.push(Finding::fails(codes::VOLUME_NOT_MOUNTED, &subject, problem)
+            found.push(Finding::fails(FindingCode::VolumeNotMounted, subject.clone(), problem)
                 .evidence(quarantine(own).unwrap_or_default())
                 .cost(cost)
                 .next(format!("If the stack was renamed, give its volume `name: {name}` in the Compose file. To use {own} instead, correct the constraint.")));
@@ -232,14 +231,14 @@ impl Pin<'_> {
         let name = self.name;
         let pin = constraint(self.name);
         let node_name = |id: &str| self.node(id).map_or(id, |node| &node.name).to_owned();
-        let subject = format!("volume {name}");
+        let subject = FindingSubject::Volume(name.to_owned());
         let mut found = Vec::new();
         for (service, nodes) in &state.conflicts {
             let nodes: Vec<String> = nodes.iter().map(|id| node_name(id)).collect();
             let nodes = list(&nodes.iter().map(String::as_str).collect::<Vec<_>>());
             let problem =
                 format!("is pinned to {owner}, but {service} uses another directory on {nodes}");
-            found.push(Finding::fails(codes::VOLUME_CONFLICT, &subject, problem)
+            found.push(Finding::fails(FindingCode::VolumeConflict, subject.clone(), problem)
                 .cost(format!("The data on {nodes} is not backed up, and the next task may start without it."))
                 .next(format!(
                     "To keep the directory that {service} uses, run `swarmer volume unpin {name}`, then `swarmer volume pin {name}`. To use the pinned data instead, run `docker service update --constraint-add '{pin}' {service}`."
@@ -250,7 +249,7 @@ impl Pin<'_> {
             let service = &stray.service;
             let problem =
                 format!("is on {owner}, but a task of {service} used another directory on {node}");
-            found.push(Finding::fails(codes::VOLUME_STRAY_TASK, &subject, problem)
+            found.push(Finding::fails(FindingCode::VolumeStrayTask, subject.clone(), problem)
                 .evidence(match &stray.set_aside {
                     Some(path) => format!("The task was stopped, and its directory was set aside as {path} on {node}."),
                     None => format!(
@@ -271,8 +270,8 @@ impl Pin<'_> {
         for mount in mounts.filter(|mount| mount.device.is_some()) {
             found.push(
                 Finding::warns(
-                    codes::VOLUME_EXCLUDES_MOUNT,
-                    &subject,
+                    FindingCode::VolumeExcludesMount,
+                    subject.clone(),
                     format!("does not contain {} of {}", mount.target, mount.service),
                 )
                 .evidence(format!("{mount}."))

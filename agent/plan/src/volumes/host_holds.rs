@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 
 use super::HostDirectories;
-use crate::risks::{DATA_PER_REPLICA, HOST_DATA_LEFT_BEHIND};
+use crate::problem_code::ProblemCode;
 use crate::spec::one_off::is_run;
 use crate::spec::pins::{ServiceVolumes, Tasks, names_a_host};
 use crate::spec::stack::Stack;
@@ -170,10 +170,7 @@ impl HostHolds<'_> {
         let what = format!(
             "{name} would start on another node without its data in {paths}, because {host} {why}. Copy the data to the new node first."
         );
-        Some(StackProblem {
-            service: Some(name.to_owned()),
-            ..StackProblem::warning(HOST_DATA_LEFT_BEHIND, what)
-        })
+        Some(StackProblem::warning(ProblemCode::HostDataLeftBehind, what).of_service(name))
     }
 
     /// The service that has written to one of the host directories of `spec`, and its node. A new service, a job or a
@@ -213,10 +210,7 @@ impl HostHolds<'_> {
                 "{name} is stopped, and Swarmer does not know which node has its data in {}. Add the constraint `node.hostname == NODE`.",
                 paths.join(", ")
             );
-            StackProblem {
-                service: Some(name.to_owned()),
-                ..StackProblem::warning(HOST_DATA_LEFT_BEHIND, what)
-            }
+            StackProblem::warning(ProblemCode::HostDataLeftBehind, what).of_service(name)
         })
     }
 
@@ -239,11 +233,7 @@ impl HostHolds<'_> {
             let what = format!(
                 "Each node has its own {source}, so a replica of {name} that starts on another node lacks its data. Keep the service on one node with a constraint, or label the mount with swarmer.cache or swarmer.shared."
             );
-            StackProblem {
-                service: Some(name.to_owned()),
-                subject: Some(source.to_owned()),
-                ..StackProblem::warning(DATA_PER_REPLICA, what)
-            }
+            StackProblem { subject: Some(source.to_owned()), ..StackProblem::warning(ProblemCode::DataPerReplica, what).of_service(name) }
         });
         risks.collect()
     }

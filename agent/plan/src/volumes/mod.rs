@@ -63,7 +63,7 @@ pub use anonymous::{
     GeneratedVolumes, ImageVolumes, anonymous_volume_problems, declared_volumes, images_to_inspect,
     lost_with_task,
 };
-pub use awaited::{AWAITS_RESTORE, AwaitedRestore};
+pub use awaited::AwaitedRestore;
 pub use backup_retention::{
     BackupSize, PRUNE_EVERY, RETENTION, Retention, RetentionSettings, Shrinkage, kept, kept_or_held,
 };
@@ -86,11 +86,11 @@ pub use left_behind::{LeftBehind, left_behind};
 pub use lost_packs::PackSearch;
 pub use move_result::{LONGEST_START, TaskStart, prevents_start, required_host_paths, task_start};
 pub use passes::{LONGEST_STOP, WriteActivity, final_pass_refusal, is_last_live_pass};
-pub use pin_records::{NOT_PINNABLE, PINS, PinProgress, PinState, Pins, StrayTask};
+pub use pin_records::{PINS, PinProgress, PinState, Pins, StrayTask};
 pub use placement::PlannedService;
 pub use records::{
-    Backup, Failure, Owner, Repository, VOLUMES, Volume, VolumeJobKind, VolumeRequest, Volumes,
-    pre_backup_services,
+    Backup, BlockedCode, Failure, Owner, Repository, VOLUMES, Volume, VolumeJobKind, VolumeRequest,
+    Volumes, pre_backup_services,
 };
 pub use restore_choice::{CompleteBackups, RestoreChoice, loss_risks};
 pub use restores::{RESTORES, Restores, UndoPoint, UndoState};

@@ -10,8 +10,6 @@ use super::awaited::AwaitedRestore;
 use super::records::{Volume, Volumes};
 
 pub const PINS: Record<Pins> = Record::new("volume-pins");
-/// Part of the reason why a volume with a driver or options gets no owner.
-pub const NOT_PINNABLE: &str = "has a driver or options, so it cannot be pinned";
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
@@ -75,14 +73,6 @@ pub enum PinProgress {
     },
     Unpinning,
     Unpinned,
-}
-
-impl PinProgress {
-    /// `reason` is stored in the volume's record, which has no code for it.
-    pub fn blocked(reason: String) -> Self {
-        let is_final = reason.contains(NOT_PINNABLE);
-        Self::Blocked { reason, is_final }
-    }
 }
 
 impl Pins {

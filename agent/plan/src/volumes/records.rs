@@ -61,6 +61,9 @@ pub struct Volume {
     pub failures: BTreeMap<VolumeJobKind, Failure>,
     /// A sentence that says why the volume's services cannot run.
     pub blocked: Option<String>,
+    /// The kind of that reason, if a command treats it differently.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub blocked_code: Option<BlockedCode>,
     /// Sentences that say how services endanger the data.
     pub misuse: Vec<String>,
     /// The nodes that have failed the check before a move since the owner last changed, the latest last.
@@ -204,6 +207,16 @@ impl VolumeRequest {
     }
 }
 
+swarmer_core::codes! {
+    /// Why a volume's services cannot run.
+    BlockedCode {
+        /// The volume waits for the backup that `swarmer restore` has chosen.
+        AwaitsRestore = "awaits_restore",
+        /// The volume has a driver or options, so it never gets an owner.
+        NotPinnable = "not_pinnable",
+    }
+}
+
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Failure {
     pub time: u64,
@@ -211,6 +224,11 @@ pub struct Failure {
 }
 
 impl Volume {
+    pub fn unblock(&mut self) {
+        self.blocked = None;
+        self.blocked_code = None;
+    }
+
     pub fn is_on(&self, node: NodeId) -> bool {
         self.owner.as_ref().is_some_and(|owner| owner.node == node)
     }

@@ -9,7 +9,8 @@ use super::backup_retention::Shrinkage;
 use super::records::Volumes;
 use super::restores::{Restores, UndoPoint};
 use super::summary::backup_group;
-use crate::risks::{BACKUP_AFTER_LOSS, Risk};
+use crate::problem_code::ProblemCode;
+use crate::risks::Risk;
 
 /// By volume: the times of the backups that can be restored.
 pub type CompleteBackups = BTreeMap<String, BTreeSet<u64>>;
@@ -40,7 +41,7 @@ pub fn loss_risks<'h>(restored: impl IntoIterator<Item = (&'h [Shrinkage], u64)>
     let shrunk: BTreeSet<&String> = losses.map(|held| &held.volume).collect();
     let risk = |name| {
         Risk::new(
-            BACKUP_AFTER_LOSS,
+            ProblemCode::BackupAfterLoss,
             format!(
                 "This backup was made after {name} had suddenly shrunk. To get the lost data back, find the held backup with `swarmer volume ls {name}`, and run `swarmer volume restore {name} --backup ID`."
             ),

@@ -127,7 +127,7 @@ fn v4_a_restore_that_failed_after_replacing_the_directory_can_be_undone() {
     let decision = with_view(volumes, &nodes(), |view| {
         next(view, &["db".to_owned()].into())
     });
-    assert!(matches!(decision, Next::Blocked(why) if why.contains("restore db --undo")));
+    assert!(matches!(decision, Next::Blocked(why, None) if why.contains("restore db --undo")));
     for (stopped, is_blocked, request, expected) in [
         (true, true, None, 20),
         (true, false, Some(point(20, 2).request()), 20),

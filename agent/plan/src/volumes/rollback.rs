@@ -73,6 +73,6 @@ pub(super) fn next(volumes: &[(&str, &Volume)], request: Option<&VolumeRequest>)
     Some(match request {
         Some(VolumeRequest::Move(to)) if *to == owner.node => Next::Start(Job::AcceptRollback),
         Some(request) => Next::Refuse(request.kind(), why),
-        None => Next::Blocked(why),
+        None => Next::Blocked(why, None),
     })
 }

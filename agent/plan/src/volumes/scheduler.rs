@@ -6,8 +6,8 @@ use swarmer_core::model::{NodeId, list};
 
 use super::backup_schedule::is_backup_due;
 use super::left_behind::{LeftBehind, left_behind};
-use super::pin_records::NOT_PINNABLE;
-use super::records::{Volume, VolumeJobKind, VolumeRequest};
+
+use super::records::{BlockedCode, Volume, VolumeJobKind, VolumeRequest};
 use super::restores::undone_by;
 use super::view::{Node, VolumesInput};
 use super::{awaited, replication, rollback};
@@ -79,7 +79,7 @@ pub enum Next {
     /// The job that was requested or is due cannot be done, for this reason.
     Refuse(VolumeJobKind, String),
     /// The services cannot run until an operator acts, for this reason.
-    Blocked(String),
+    Blocked(String, Option<BlockedCode>),
 }
 
 struct Group<'a> {
@@ -145,7 +145,11 @@ impl Group<'_> {
                 }
                 (Ok(node), _) => return self.pin(Job::Adopt((*name).to_owned(), node.id), request),
                 (Err(why), Some(request)) => return Next::Refuse(request.kind(), why),
-                (Err(why), None) => return Next::Blocked(why),
+                (Err(why), None) => {
+                    let has_options =
+                        volume.owner.is_none() && self.node_with_options(name).is_some();
+                    return Next::Blocked(why, has_options.then_some(BlockedCode::NotPinnable));
+                }
             }
         }
         let (Some(owner), Some((name, volume))) = (owners.first(), self.volumes.first()) else {
@@ -215,9 +219,12 @@ impl Group<'_> {
             }
             Some(VolumeRequest::Unreplicate) => Next::Start(Job::Unreplicate),
             Some(_) => copy(),
-            None if is_apart => Next::Blocked(format!(
-                "a service needs this volume together with volumes that are on other nodes: move them to one node with `swarmer volume move {name} NODE`"
-            )),
+            None if is_apart => Next::Blocked(
+                format!(
+                    "a service needs this volume together with volumes that are on other nodes: move them to one node with `swarmer volume move {name} NODE`"
+                ),
+                None,
+            ),
             None if must_leave && self.may_try(VolumeJobKind::Move) => away(&[]),
             None => match self.outdated() {
                 Some(job) if self.may_try(VolumeJobKind::Cleanup) => Next::Start(job),
@@ -272,18 +279,25 @@ impl Group<'_> {
         }
     }
 
+    /// A node on which the volume has a driver or options.
+    fn node_with_options(&self, name: &str) -> Option<&Node> {
+        self.view.nodes.iter().find(|node| {
+            node.holdings
+                .as_ref()
+                .is_some_and(|all| all.with_options.contains(name))
+        })
+    }
+
     /// Chooses the node that has the data. A new directory is created only if no node can have any (V1).
     fn first_owner(&self, name: &str, request: Option<&VolumeRequest>) -> Result<NodeId, String> {
         let nodes = |test: &dyn Fn(&Node) -> bool| -> Vec<&Node> {
             self.view.nodes.iter().filter(|node| test(node)).collect()
         };
-        let has_options = |node: &Node| {
-            node.holdings
-                .as_ref()
-                .is_some_and(|all| all.with_options.contains(name))
-        };
-        if let Some(node) = nodes(&has_options).first() {
-            return Err(format!("the volume on {} {NOT_PINNABLE}", node.name));
+        if let Some(node) = self.node_with_options(name) {
+            return Err(format!(
+                "the volume on {} has a driver or options, so it cannot be pinned",
+                node.name
+            ));
         }
         // A running service that is about to get the constraint must keep the directory that it writes to.
         let writers = || {

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::risks::{VOLUME_REPLACED, WRITER_ADDED};
+use crate::problem_code::ProblemCode;
 use crate::spec::Spec;
 use crate::spec::pins::ServiceVolumes;
 use crate::spec::stack::Stack;
@@ -56,7 +56,7 @@ pub fn replaced_data(
                     new.target(),
                     old.source()
                 );
-                risk(VOLUME_REPLACED, name, what)
+                risk(ProblemCode::VolumeReplaced, name, what)
             }));
         }
     }
@@ -79,15 +79,12 @@ pub fn added_writers(stack: &Stack, present: &BTreeMap<String, Spec>) -> Vec<Sta
             let what = format!(
                 "Two containers of {name} would write to {data} at the same time. That corrupts most databases. Keep one replica and the order stop-first, or label the mount with swarmer.shared."
             );
-            risk(WRITER_ADDED, name, what)
+            risk(ProblemCode::WriterAdded, name, what)
         })
     });
     risks.collect()
 }
 
-fn risk(code: &str, service: &str, what: String) -> StackProblem {
-    StackProblem {
-        service: Some(service.to_owned()),
-        ..StackProblem::warning(code, what)
-    }
+fn risk(code: ProblemCode, service: &str, what: String) -> StackProblem {
+    StackProblem::warning(code, what).of_service(service)
 }

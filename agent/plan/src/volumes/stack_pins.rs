@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use super::pin_records::Pins;
 use super::records::Volumes;
+use crate::problem_code::ProblemCode;
 use crate::spec::pins::{ServiceVolumes, Tasks, constraint, label, pinned_by};
 use crate::spec::stack::Stack;
 use crate::spec::views::find_service;
@@ -86,7 +87,7 @@ impl StackPins<'_> {
             let findings = state.into_iter().flat_map(|state| &state.findings);
             plan.problems.extend(findings.map(|finding| {
                 StackProblem::warning(
-                    "volume_finding",
+                    ProblemCode::VolumeFinding,
                     format!(
                         "{} {}: see `swarmer status`",
                         finding.subject, finding.problem
@@ -155,15 +156,12 @@ impl StackPins<'_> {
             is_paused && used.contains(node.id()) && self.present.suspect_nodes.contains(node.id())
         })?;
         let node = node.hostname();
-        Some(StackProblem {
-            service: Some(name.to_owned()),
-            ..StackProblem::failure(
-                "volume_node_unreachable",
+        Some(StackProblem::failure(
+                ProblemCode::VolumeNodeUnreachable,
                 format!(
                     "service {name} cannot be updated now, because its volume {volume} is on {node}, whose agent is unreachable: the running task would stop, and no new one could start. Start the agent on {node}, then deploy again"
                 ),
-            )
-        })
+            ).of_service(name))
     }
 
     /// A new service that is pinned to another stack's volume, and not to its own, would start empty.
@@ -176,13 +174,10 @@ impl StackPins<'_> {
             let pin = service.pins.iter().find(|pin| !is_mounted(pin))?;
             let name = &service.name;
             let own = service.unpinned_write()?;
-            Some(StackProblem {
-                service: Some(name.clone()),
-                ..StackProblem::failure("volume_not_mounted", format!(
+            Some(StackProblem::failure(ProblemCode::VolumeNotMounted, format!(
                     "service {name} is pinned to the volume {pin}, but would start with the volume {own}: to use the data of {pin}, give the volume `name: {pin}` in the Compose file; to use {own}, add the constraint `{}`",
                     constraint(own)
-                ))
-            })
+                )).of_service(name.clone()))
         });
         problems.collect()
     }

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use swarmer_core::model::{ClusterStatus, Fact, NodeId, duration};
 
 use super::backup_state::BackupHealth;
-use super::records::{Backup, Failure, Volume, VolumeJobKind, VolumeRequest, Volumes};
+use super::records::{Backup, BlockedCode, Failure, Volume, VolumeJobKind, VolumeRequest, Volumes};
 use super::replication::Replication;
 /// Reported by servers: the pinned volumes.
 pub const VOLUMES_PINNED: Fact<Vec<Summary>> = Fact::sorted_json("volumes_pinned");
@@ -32,6 +32,8 @@ pub struct Summary {
     pub doing: Option<VolumeJobKind>,
     pub failures: BTreeMap<VolumeJobKind, Failure>,
     pub blocked: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub blocked_code: Option<BlockedCode>,
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub is_rolled_back: bool,
     /// The directory's mark and the counter of its newest backup, while the volume is blocked.
@@ -70,6 +72,7 @@ impl Summary {
             doing: doing.find(|kind| *kind != VolumeJobKind::Replicate),
             failures,
             blocked: volume.blocked.clone(),
+            blocked_code: volume.blocked_code.clone(),
             is_rolled_back: volume.is_rolled_back,
             backup_counter: volume
                 .blocked

@@ -110,7 +110,8 @@ impl World {
     #[track_caller]
     fn says(&self, text: &str) {
         let next = self.next();
-        let fits = matches!(&next, Next::Blocked(why) | Next::Refuse(_, why) if why.contains(text));
+        let fits =
+            matches!(&next, Next::Blocked(why, _) | Next::Refuse(_, why) if why.contains(text));
         assert!(fits, "{next:?}");
     }
 }
@@ -417,14 +418,4 @@ fn a_refused_evacuation_tries_each_node_in_turn() {
         });
         world.volume.note_unfit(to);
     }
-}
-
-/// Agents and commands of other versions look for these sentences in a volume's status.
-#[test]
-fn sentences_that_other_versions_match_never_change() {
-    assert_eq!(AWAITS_RESTORE, "the volume waits for its restore");
-    assert_eq!(
-        NOT_PINNABLE,
-        "has a driver or options, so it cannot be pinned"
-    );
 }

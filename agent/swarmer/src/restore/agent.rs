@@ -11,7 +11,7 @@ use swarmer_cli::client::volumes::VOLUMES;
 use swarmer_cli::failure::Failure;
 use swarmer_cli::terminal::output;
 use swarmer_node::restore::{AwaitedVolume, Installed, OnStep};
-use swarmer_plan::volumes::{AWAITS_RESTORE, Summary, VolumeJobKind};
+use swarmer_plan::volumes::{BlockedCode, Summary, VolumeJobKind};
 use swarmer_runtime::http_client::AgentClient;
 
 use super::CONTINUE;
@@ -60,7 +60,7 @@ impl VolumeResult {
         let reason = volume
             .blocked
             .clone()
-            .filter(|why| why.starts_with(AWAITS_RESTORE))?;
+            .filter(|_| volume.blocked_code == Some(BlockedCode::AwaitsRestore))?;
         Some(Self::Waiting { name, reason })
     }
 

@@ -8,6 +8,7 @@ use swarmer_core::model::Lenient::Known;
 use swarmer_core::model::list;
 use swarmer_plan::deploys::verdict::{DeployResult, Report, rollback_timeout};
 use swarmer_plan::deploys::{DeployState, DeploySummary};
+use swarmer_plan::problem_code::ProblemCode;
 use swarmer_plan::stacks::stack_changes::{StackPlan, StackProblem};
 use swarmer_runtime::http_client::{AgentClient, Target, escape_path};
 use swarmer_runtime::task::clock;
@@ -73,7 +74,7 @@ impl StackClient {
     pub(crate) async fn finish(&self, plan: &StackPlan, success: &str) -> Result<(), Failure> {
         let name = &self.stack.name;
         let problems = plan.problems.iter();
-        for problem in problems.filter(|problem| problem.code == StackProblem::IMAGE_NOT_COPIED) {
+        for problem in problems.filter(|problem| problem.code == ProblemCode::ImageNotCopied) {
             output::note(&format!("warning: {}", clean(&problem.what)));
         }
         let reached = match plan.number {

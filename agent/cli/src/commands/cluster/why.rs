@@ -20,7 +20,7 @@ use crate::failure::Failure;
 use crate::terminal::table::clean;
 use crate::terminal::{output, status_text};
 use swarmer_api::swarm::ServiceOverview;
-use swarmer_core::model::{EventSummary, Finding};
+use swarmer_core::model::{EventSummary, Finding, FindingSubject};
 use swarmer_runtime::http_client::{AgentClient, escape_path};
 use swarmer_runtime::task::clock;
 
@@ -176,16 +176,15 @@ async fn services_meant(connect: &Connect<'_>, name: &str) -> Vec<String> {
 /// The findings about the subjects, with their causes and their consequences.
 fn concerning(mut findings: Vec<Finding>, subjects: &[String]) -> Vec<Finding> {
     let is_meant = |finding: &Finding| {
-        let names = [
-            Some(finding.subject.as_str()),
-            finding.subject.strip_prefix("job "),
-        ];
-        let is_named = |name: &str| {
-            subjects
-                .iter()
-                .any(|subject| name.eq_ignore_ascii_case(subject))
+        let name = match &finding.subject {
+            FindingSubject::Job(name) => name.clone(),
+            other => other.to_string(),
         };
-        subjects.is_empty() || names.into_iter().flatten().any(is_named)
+        let is_named = |subject: &String| {
+            subject.eq_ignore_ascii_case(&name)
+                || subject.eq_ignore_ascii_case(&finding.subject.to_string())
+        };
+        subjects.is_empty() || subjects.iter().any(is_named)
     };
     let meant: Vec<Finding> = findings
         .iter()
@@ -272,12 +271,15 @@ fn render(events: &[EventSummary], details: bool) -> String {
 
 #[cfg(test)]
 mod tests {
+    use swarmer_core::model::FindingCode;
+
     use super::*;
 
     #[test]
     fn a_subject_is_shown_with_its_cause_or_its_consequences() {
-        let node = Finding::fails("", "w1", "is unreachable");
-        let service = |name| Finding::fails("", name, "is down").caused_by(&node);
+        let node = Finding::fails(FindingCode::default(), "w1", "is unreachable");
+        let service =
+            |name| Finding::fails(FindingCode::default(), name, "is down").caused_by(&node);
         let all = vec![node.clone(), service("web"), service("db")];
         assert_eq!(concerning(all.clone(), &["w1".into()]), all);
         assert_eq!(concerning(all.clone(), &["web".into()]), all[..2]);

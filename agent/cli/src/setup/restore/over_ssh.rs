@@ -1,8 +1,7 @@
 //! `swarmer restore URL HOST...`: sets up blank hosts as `init` does. One of them restores the backup, and the others
 //! join it. That host keeps a file until the end, by which a second run knows that it may continue.
 
-use swarmer_core::model::Finding;
-use swarmer_plan::codes;
+use swarmer_core::model::{Finding, FindingCode};
 use swarmer_plan::restore::new_keys::OLD_BACKUPS;
 use swarmer_runtime::pki::Token;
 use swarmer_runtime::site::parse_without_files;
@@ -23,12 +22,12 @@ use crate::setup::{report, wait};
 use crate::terminal::{output, table};
 
 /// The findings that a restore waits for, besides those about its nodes. The others are about applications.
-const OF_THE_CLUSTER: [&str; 5] = [
-    codes::CLUSTER_NO_LEADER,
-    codes::LEADER_AWAITS_REPORTS,
-    codes::QUORUM_LOST,
-    codes::SWARM_NO_LEADER,
-    codes::VOTERS_MISSING,
+const OF_THE_CLUSTER: [FindingCode; 5] = [
+    FindingCode::ClusterNoLeader,
+    FindingCode::LeaderAwaitsReports,
+    FindingCode::QuorumLost,
+    FindingCode::SwarmNoLeader,
+    FindingCode::VotersMissing,
 ];
 
 const KEEPS_SITE: &str = "The host keeps its site settings. Another --site replaces them, and `swarmer uninstall` removes them.";
@@ -263,8 +262,10 @@ impl Restoration {
                 .await?;
         }
         let counts = |finding: &Finding| {
-            OF_THE_CLUSTER.contains(&finding.code.as_str())
-                || plan.parts().any(|part| part.node.name == finding.subject)
+            OF_THE_CLUSTER.contains(&finding.code)
+                || plan
+                    .parts()
+                    .any(|part| finding.subject.is_named(&part.node.name))
         };
         wait::healthy(plan, server, counts).await?;
         let login = operator.log_in(plan, server).await?;

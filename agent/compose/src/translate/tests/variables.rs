@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use swarmer_plan::risks::VALUE_REVERTED;
+use swarmer_plan::problem_code::ProblemCode;
 use swarmer_plan::spec::environment::Variables;
 use swarmer_plan::spec::stack::Stack;
 
@@ -289,7 +289,7 @@ fn d6_a_rollback_that_brings_back_a_replaced_value_is_a_risk() {
         let found = Vec::from_iter(
             problems
                 .iter()
-                .map(|problem| problem.code == VALUE_REVERTED),
+                .map(|problem| problem.code == ProblemCode::ValueReverted),
         );
         assert_eq!(found, [is_risk], "{newest}");
     }
@@ -324,9 +324,9 @@ fn d6_a_rollback_that_brings_back_a_replaced_credential_is_a_risk() {
         let names = Vec::from_iter(risks.iter().filter_map(|risk| risk.subject.as_deref()));
         assert_eq!(names, Vec::from_iter(reverted), "{service}");
         assert!(
-            risks
-                .iter()
-                .all(|risk| risk.code == VALUE_REVERTED && !risk.what.contains("leaked"))
+            risks.iter().all(
+                |risk| risk.code == ProblemCode::ValueReverted && !risk.what.contains("leaked")
+            )
         );
     }
 }

@@ -193,7 +193,7 @@ fn overviews(
         service.replicas = service.replicas.saturating_sub(status.stand_ins);
         let route = failing_routes
             .iter()
-            .find(|finding| finding.subject == status.name);
+            .find(|finding| finding.subject.is_named(&status.name));
         service.failing_requests = route.map(|finding| finding.problem.clone());
         let mut verdict = service.verdict(now);
         if is_finished(found.spec()) || retired_at(found.spec()).is_some() {

@@ -9,6 +9,7 @@ use futures_util::stream::{self, StreamExt as _};
 use serde_json::Value;
 use swarmer_plan::deploys::project::{Command, is_in_cluster_registry};
 use swarmer_plan::outbound::Obstacle;
+use swarmer_plan::problem_code::ProblemCode;
 use swarmer_plan::spec::labels::IMAGE_LABEL;
 use swarmer_plan::spec::stack::Stack;
 use swarmer_plan::spec::views::InfoView;
@@ -151,7 +152,7 @@ impl Failure {
         let Self { image, why, .. } = self;
         let host = registry_of(image);
         StackProblem::warning(
-            "image_lookup_failed",
+            ProblemCode::ImageLookupFailed,
             format!(
                 "cannot find image {image} in registry {host}, so the cluster's copy from an earlier deploy is used: {why}"
             ),
@@ -170,10 +171,7 @@ impl Failure {
             } else {
                 missing::headline(spec)
             };
-            return StackProblem {
-                service: Some(service.to_owned()),
-                ..StackProblem::warning(StackProblem::IMAGE_MISSING, what)
-            };
+            return StackProblem::warning(ProblemCode::ImageMissing, what).of_service(service);
         }
         let host = registry_of(image);
         let hint = if is_refused(why) && !has_login {
@@ -183,13 +181,11 @@ impl Failure {
         };
         let is_checked_rollback =
             options.context.back.is_some() && options.context.may_continue.is_none();
-        StackProblem {
-            fails: is_checked_rollback && (is_refused(why) || is_unknown(why)),
-            ..StackProblem::warning(
-                "image_lookup_failed",
-                format!("cannot find image {image} in registry {host}: {why}{hint}"),
-            )
-        }
+        StackProblem::warning(
+            ProblemCode::ImageLookupFailed,
+            format!("cannot find image {image} in registry {host}: {why}{hint}"),
+        )
+        .failing_if(is_checked_rollback && (is_refused(why) || is_unknown(why)))
     }
 }
 

@@ -1,6 +1,7 @@
 //! Finds the problems of a stack that can be seen without asking Docker to validate it.
 
 use swarmer_plan::policy::side_effects::side_effects;
+use swarmer_plan::problem_code::ProblemCode;
 use swarmer_plan::spec::json::{container_spec, items, string};
 use swarmer_plan::spec::pins::ServiceVolumes;
 use swarmer_plan::spec::stack::Stack;
@@ -74,10 +75,10 @@ pub(in crate::docker) fn problems(
     let of_volumes = volumes::warnings(&services.collect::<Vec<_>>()).into_iter();
     let notes = of_volumes
         .chain(stack.notes.clone())
-        .map(|what| StackProblem::warning(StackProblem::NOTE, what));
+        .map(|what| StackProblem::warning(ProblemCode::StackNote, what));
     let fails = fails
         .into_iter()
-        .map(|what| StackProblem::failure("stack_invalid", what));
+        .map(|what| StackProblem::failure(ProblemCode::StackInvalid, what));
     let all = fails
         .chain(late_ports(stack, found))
         .chain(found.networks_of(stack).problems(options.strictness()))
@@ -92,12 +93,9 @@ fn unmet_constraints(stack: &Stack, found: &Found, options: &StackOptions) -> Ve
     let started = stack.services.iter().filter(|(_, spec)| !spec.is_stopped());
     let unmet = started.filter_map(|(name, spec)| {
         let unmet = spec.unmet_constraints(&found.nodes)?;
-        Some(StackProblem {
-            fails: options.context.back.is_some(), service: Some(name.clone()),
-            ..StackProblem::warning(StackProblem::PLACEMENT_UNMET, format!(
+        Some(StackProblem::warning(ProblemCode::PlacementUnmet, format!(
                 "service {name} cannot start, because no available node meets its placement constraints: {unmet}"
-            ))
-        })
+            )).failing_if(options.context.back.is_some()).of_service(name.clone()))
     });
     unmet.collect()
 }
@@ -117,13 +115,10 @@ fn late_ports(stack: &Stack, found: &Found) -> Vec<StackProblem> {
         for (taker, spec) in takers {
             let mut held = held.iter().flatten().filter(|(_, on_host)| !on_host);
             if let Some(((port, _), _)) = held.find(|(port, _)| ports(spec).contains(port)) {
-                problems.push(StackProblem {
-                    service: Some(taker.clone()),
-                    ..StackProblem::failure("port_held", format!(
+                problems.push(StackProblem::failure(ProblemCode::PortHeld, format!(
                         "service {taker} needs port {port}, but {giver} keeps it until its depends_on conditions \
                          hold: make {taker} depend on {giver} with `condition: service_started`"
-                    ))
-                });
+                    )).of_service(taker.clone()));
             }
         }
     }
@@ -161,7 +156,7 @@ fn memory(stack: &Stack, found: &Found) -> Option<StackProblem> {
     let own: u64 = stack.services.values().map(reserved).sum();
     let mib = |bytes: u64| bytes / (1024 * 1024);
     (own > 0 && needed > has).then(|| {
-        StackProblem::warning("memory_insufficient", format!(
+        StackProblem::warning(ProblemCode::MemoryInsufficient, format!(
             "the services would together reserve {} MiB of memory, but the nodes have only {} MiB: some replicas \
              will not start",
             mib(needed),

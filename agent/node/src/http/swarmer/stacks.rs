@@ -22,6 +22,7 @@ use swarmer_http::base::{Outcome, Problem, Reply, Request, parse_uint};
 use swarmer_plan::deploys::inputs::Commit;
 use swarmer_plan::deploys::verdict::{DEFAULT_TIMEOUT, Verdict};
 use swarmer_plan::deploys::{DeploySummary, Progress};
+use swarmer_plan::problem_code::ProblemCode;
 use swarmer_plan::risks;
 use swarmer_plan::stacks::stack_changes::{StackPlan, name_in_file};
 
@@ -218,7 +219,7 @@ async fn submit(
     content.options.context.accepts_missing_data = true;
     let mut accepted = request.accepted();
     if query.has("accept_missing_data") {
-        accepted.0.insert(risks::DATA_MISSING.to_owned());
+        accepted.0.insert(ProblemCode::DataMissing.into());
     }
     let server = server(api)?;
     let plan = server

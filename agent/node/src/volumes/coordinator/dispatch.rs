@@ -227,13 +227,14 @@ impl Coordinator {
 
 fn apply(decision: &Next, volume: &mut Volume, job_id: u64, time: u64) {
     match decision {
-        Next::Nothing => volume.blocked = None,
-        Next::Blocked(why) => {
+        Next::Nothing => volume.unblock(),
+        Next::Blocked(why, code) => {
             volume.blocked = Some(why.clone());
+            volume.blocked_code.clone_from(code);
             volume.failures.remove(&VolumeJobKind::Pin);
         }
         Next::Start(job) => {
-            volume.blocked = None;
+            volume.unblock();
             volume.job = Some((job.kind(), job_id));
             volume.destination = job.destination();
         }

@@ -1,6 +1,6 @@
 use serde_json::json;
-use swarmer_core::model::ClusterStatus;
 use swarmer_core::model::grant::{Grant, RestrictedRole};
+use swarmer_core::model::{ClusterStatus, FindingCode};
 use swarmer_core::model::{FailingService, Finding, MemberSummary};
 
 use super::*;
@@ -114,7 +114,7 @@ fn a_deployers_status_has_no_other_stack() {
         name: name.to_owned(),
         ..FailingService::default()
     };
-    let other = Finding::fails("", "shop_eu_web", "is down");
+    let other = Finding::fails(FindingCode::default(), "shop_eu_web", "is down");
     let mut status = ClusterStatus {
         members: vec![MemberSummary {
             name: "w1".to_owned(),
@@ -125,17 +125,17 @@ fn a_deployers_status_has_no_other_stack() {
         }],
         failing: vec![failing("storefront"), failing("shop_eu_web")],
         findings: vec![
-            Finding::fails("", "w1", "is unreachable"),
-            Finding::fails("", "shop_web", "is down").caused_by(&other),
-            Finding::fails("", "job shop_eu_web", "has failed"),
+            Finding::fails(FindingCode::default(), "w1", "is unreachable"),
+            Finding::fails(FindingCode::default(), "shop_web", "is down").caused_by(&other),
+            Finding::fails(FindingCode::default(), "job shop_eu_web", "has failed"),
             other,
         ],
         ..ClusterStatus::default()
     };
     OwnObjects::of(&["shop".to_owned()], &services()).limit_status(&mut status);
     let expected = [
-        Finding::fails("", "w1", "is unreachable"),
-        Finding::fails("", "shop_web", "is down"),
+        Finding::fails(FindingCode::default(), "w1", "is unreachable"),
+        Finding::fails(FindingCode::default(), "shop_web", "is down"),
     ];
     assert_eq!(status.findings, expected);
     assert_eq!(status.failing, [failing("storefront")]);

@@ -4,7 +4,8 @@ use serde_json::{Value, json};
 
 use super::ServiceChange::{Image, Restart, RollBack};
 use super::*;
-use crate::risks::{Acceptance, Accepted, acceptance};
+use crate::problem_code::Acceptance;
+use crate::risks::Accepted;
 use crate::spec::Service;
 
 const PIN: &str = "node.labels.volume.db == here";
@@ -166,7 +167,10 @@ fn k1_each_risk_of_a_change_has_a_code_that_yes_accepts() {
         let codes = Accepted::of(&check(&service, node, change).all_risks());
         assert_eq!(codes.to_string(), expected, "{change:?} on {node}");
         for code in &codes.0 {
-            assert_eq!(acceptance(code), Some(Acceptance::Yes));
+            assert_eq!(
+                ProblemCode::from(code.clone()).acceptance(),
+                Some(Acceptance::Yes)
+            );
         }
     }
 }

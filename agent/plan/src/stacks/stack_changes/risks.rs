@@ -4,15 +4,16 @@ use std::collections::BTreeSet;
 
 use serde_json::json;
 
-use super::{Act, StackPlan, StackProblem};
-use crate::risks::{Acceptance, HOST_DROPPED, Risk, acceptance};
+use super::{Act, ProblemSeverity, StackPlan, StackProblem};
+use crate::problem_code::{Acceptance, ProblemCode};
+use crate::risks::Risk;
 use crate::spec::checksum::checksum;
 
 impl StackProblem {
     /// How a stack remembers that this problem was accepted, if it is of such a kind.
     pub fn remembered_as(&self) -> Option<u64> {
         let identity = json!([self.code, self.service, self.subject]);
-        (acceptance(&self.code) == Some(Acceptance::Remembered))
+        (self.code.acceptance() == Some(Acceptance::Remembered))
             .then(|| checksum(identity.to_string()))
     }
 }
@@ -24,28 +25,32 @@ impl StackPlan {
         let is_rollback = self.back_to.is_some();
         let is_remembered = |problem: &StackProblem| {
             let key = problem.remembered_as();
-            !problem.fails && key.is_some_and(|key| remembered.contains(&key))
+            !problem.fails() && key.is_some_and(|key| remembered.contains(&key))
         };
         self.problems.retain(|problem| !is_remembered(problem));
-        for problem in self.problems.iter_mut().filter(|problem| !problem.fails) {
-            problem.is_risk |= match acceptance(&problem.code) {
+        for problem in self.problems.iter_mut().filter(|problem| !problem.fails()) {
+            let is_risk = match problem.code.acceptance() {
                 None => false,
                 Some(Acceptance::Remembered) => is_release,
                 // Returning to the earlier host names is the purpose of a rollback.
-                Some(_) => !(is_rollback && problem.code == HOST_DROPPED),
+                Some(_) => !(is_rollback && problem.code == ProblemCode::HostDropped),
             };
+            if is_risk {
+                problem.severity = ProblemSeverity::Risk;
+            }
         }
     }
 
     pub fn risks(&self) -> Vec<Risk> {
-        let risks = self.problems.iter().filter(|problem| problem.is_risk);
-        let risks = risks.map(|problem| Risk::new(&problem.code, &problem.what));
+        let risks = self.problems.iter().filter(|problem| problem.is_risk());
+        let risks = risks.map(|problem| Risk::new(problem.code.clone(), &problem.what));
         risks.collect()
     }
 
     pub fn warnings(&self) -> impl Iterator<Item = &StackProblem> {
-        let problems = self.problems.iter();
-        problems.filter(|problem| !problem.fails && !problem.is_risk)
+        self.problems
+            .iter()
+            .filter(|problem| problem.severity == ProblemSeverity::Warning)
     }
 
     /// Sets the plan's ID. It has no values, because a deployer could guess a secret from their checksum. It ignores
@@ -61,7 +66,7 @@ impl StackPlan {
             };
             has_effect.then(|| json!([service.name, service.act, keys]))
         });
-        let risks = self.problems.iter().filter(|problem| problem.is_risk);
+        let risks = self.problems.iter().filter(|problem| problem.is_risk());
         let risks = risks.map(|risk| json!([risk.code, risk.service, risk.subject]));
         let effects = json!([newest_deploy, Vec::from_iter(services.chain(risks))]);
         self.id = Some(format!("{:016x}", checksum(effects.to_string())));
@@ -72,18 +77,16 @@ impl StackPlan {
 mod tests {
     use super::super::{Change, ServiceChanges};
     use super::*;
-    use crate::risks::{Accepted, DATA_MISSING, PORT_OF_SSH};
+    use crate::risks::Accepted;
 
-    fn problem(code: &str, service: &str) -> StackProblem {
-        StackProblem {
-            service: Some(service.to_owned()),
-            ..StackProblem::warning(code, String::new())
-        }
+    fn problem(code: ProblemCode, service: &str) -> StackProblem {
+        StackProblem::warning(code, String::new()).of_service(service)
     }
 
     #[test]
     fn k1_which_problems_are_risks_depends_on_the_deploy_and_on_what_was_accepted() {
-        let accepted = |service| BTreeSet::from_iter(problem(PORT_OF_SSH, service).remembered_as());
+        let accepted =
+            |service| BTreeSet::from_iter(problem(ProblemCode::PortOfSsh, service).remembered_as());
         let all = "data_missing,host_dropped,port_of_ssh";
         for (is_release, back_to, remembered, expected) in [
             (true, None, BTreeSet::new(), all),
@@ -92,7 +95,12 @@ mod tests {
             (false, None, BTreeSet::new(), "data_missing,host_dropped"),
             (false, Some(3), BTreeSet::new(), "data_missing"),
         ] {
-            let codes = [DATA_MISSING, HOST_DROPPED, PORT_OF_SSH, "job_running"];
+            let codes = [
+                ProblemCode::DataMissing,
+                ProblemCode::HostDropped,
+                ProblemCode::PortOfSsh,
+                ProblemCode::JobRunning,
+            ];
             let mut plan = StackPlan {
                 problems: codes.map(|code| problem(code, "git")).into(),
                 back_to,
@@ -101,7 +109,10 @@ mod tests {
             plan.mark_risks(is_release, &remembered);
             assert_eq!(Accepted::of(&plan.risks()).to_string(), expected);
         }
-        assert_eq!(problem(HOST_DROPPED, "git").remembered_as(), None);
+        assert_eq!(
+            problem(ProblemCode::HostDropped, "git").remembered_as(),
+            None
+        );
     }
 
     #[test]

@@ -5,16 +5,14 @@
 
 use std::collections::BTreeSet;
 
-use swarmer_core::model::Finding;
-
-use crate::codes;
+use swarmer_core::model::{Finding, FindingCode};
 
 /// The code and subject of a finding, if they identify the failure. The nodes that a new leader waits for are not
 /// in the subject, and after another election they are a new failure.
 pub(super) fn identity(finding: &Finding) -> Option<String> {
-    let code = finding.code.as_str();
-    (!code.is_empty() && code != codes::LEADER_AWAITS_REPORTS)
-        .then(|| format!("{code} {}", without_numbers(&finding.subject)))
+    let code = &finding.code;
+    (!code.is_empty() && *code != FindingCode::LeaderAwaitsReports)
+        .then(|| format!("{code} {}", without_numbers(&finding.subject.to_string())))
 }
 
 /// The findings among `failing` that are not in `known`.

@@ -2,7 +2,7 @@ use std::time::Duration;
 
 use crate::facts;
 use crate::volumes::local::LOCAL_VOLUMES;
-use swarmer_core::model::Finding;
+use swarmer_core::model::{Finding, FindingCode};
 
 use super::*;
 
@@ -181,11 +181,15 @@ fn a_silent_node_has_to_wait() {
 #[test]
 fn only_what_began_to_fail_later_is_in_the_way() {
     let mut status = status();
-    status.findings = vec![Finding::fails("", "old", "fails")];
+    status.findings = vec![Finding::fails(FindingCode::default(), "old", "fails")];
     let roll = plan(&status);
     assert_eq!(roll.obstacles(&status), Vec::<String>::new());
-    status.findings.push(Finding::fails("", "web", "fails"));
-    status.findings.push(Finding::warns("", "disk", "is full"));
+    status
+        .findings
+        .push(Finding::fails(FindingCode::default(), "web", "fails"));
+    status
+        .findings
+        .push(Finding::warns(FindingCode::default(), "disk", "is full"));
     assert_eq!(roll.obstacles(&status), ["web fails"]);
     let mut watcher = Watcher::default();
     let fails = roll.obstacles(&status);
@@ -400,18 +404,26 @@ fn a_node_that_was_removed_has_its_turn_under_its_new_id() {
 #[test]
 fn a_known_failure_is_recognised_by_its_code_or_else_by_its_wording() {
     let mut status = status();
-    status.findings = vec![Finding::fails("too_hot", "w1", "is hot")];
+    status.findings = vec![Finding::fails(
+        FindingCode::Other("too_hot".into()),
+        "w1",
+        "is hot",
+    )];
     let mut roll = plan(&status);
     status.findings = vec![
-        Finding::fails("too_hot", "w1", "overheats"),
-        Finding::fails("", "w1", "is hot"),
-        Finding::fails("too_hot", "w2", "overheats"),
-        Finding::fails("too_cold", "w1", "freezes"),
+        Finding::fails(FindingCode::Other("too_hot".into()), "w1", "overheats"),
+        Finding::fails(FindingCode::default(), "w1", "is hot"),
+        Finding::fails(FindingCode::Other("too_hot".into()), "w2", "overheats"),
+        Finding::fails(FindingCode::Other("too_cold".into()), "w1", "freezes"),
     ];
     assert_eq!(roll.obstacles(&status), ["w2 overheats", "w1 freezes"]);
     // An upgrade that was stored before 0.4.0 has no codes.
     roll.known_codes.clear();
-    status.findings = vec![Finding::fails("too_hot", "w1", "is hot")];
+    status.findings = vec![Finding::fails(
+        FindingCode::Other("too_hot".into()),
+        "w1",
+        "is hot",
+    )];
     assert_eq!(roll.obstacles(&status), [""; 0]);
 }
 
@@ -424,8 +436,8 @@ fn a_known_failure_may_change_its_numbers() {
     ]);
     let mut status = status();
     status.findings = vec![
-        Finding::fails("", "2 workers", "are unreachable"),
-        Finding::fails("", "s2", "is unreachable"),
+        Finding::fails(FindingCode::default(), "2 workers", "are unreachable"),
+        Finding::fails(FindingCode::default(), "s2", "is unreachable"),
     ];
     assert_eq!(roll.obstacles(&status), ["s2 is unreachable"]);
 }

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use crate::problem_code::ProblemCode;
 use crate::spec::pins::{ServiceVolumes, groups};
 use crate::spec::stack::Stack;
 use crate::stacks::stack_changes::StackProblem;
@@ -77,12 +78,15 @@ pub fn plan_notes(
             let what = format!(
                 "volume {name} stays replicated without its label. To end that, run `swarmer volume replicate {name} --off` after this deploy"
             );
-            warnings.push(StackProblem::warning("replication_continues", what));
+            warnings.push(StackProblem::warning(
+                ProblemCode::ReplicationContinues,
+                what,
+            ));
         }
     }
     warnings.extend(unreplicated(&wanted, all).into_iter().map(|(name, service)| {
         let what = format!("volume {name} is not replicated, so {service} stays down if its node dies. Give the volume the label `swarmer.replicate: \"true\"`");
-        StackProblem::warning("volume_not_replicated", what)
+        StackProblem::warning(ProblemCode::VolumeNotReplicated, what)
     }));
     (made, warnings)
 }

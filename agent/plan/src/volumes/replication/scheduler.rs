@@ -56,7 +56,7 @@ pub(in crate::volumes) fn unavailable(
         let is_brief = fails_over || view.now.abs_diff(pair.progressed) < TAKEOVER_TAKES;
         Some(match request.filter(|_| !is_brief) {
             Some(request) => Next::Refuse(request.kind(), why),
-            None => Next::Blocked(why),
+            None => Next::Blocked(why, None),
         })
     })
 }

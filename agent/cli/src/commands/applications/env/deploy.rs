@@ -3,9 +3,8 @@
 use clap::{ArgAction::SetTrue, Args};
 use serde_json::json;
 use swarmer_plan::deploys::variable_history::RevisionSummary;
-use swarmer_plan::deploys::variables::{
-    NOT_DEPLOYED, PARTLY_DEPLOYED, SIMILAR_STACK, UNDOES_DOCKER_CHANGE, VariableChange,
-};
+use swarmer_plan::deploys::variables::VariableChange;
+use swarmer_plan::problem_code::ProblemCode;
 use swarmer_plan::spec::stack::Stack;
 use swarmer_plan::stacks::stack_changes::StackPlan;
 
@@ -85,9 +84,9 @@ pub(super) async fn run(
         client.show(&plan, None)?;
         return client.end_dry_run(&plan);
     }
-    let undone = take_problems(&mut plan, UNDOES_DOCKER_CHANGE);
-    let doubts = take_problems(&mut plan, SIMILAR_STACK);
-    take_problems(&mut plan, PARTLY_DEPLOYED);
+    let undone = take_problems(&mut plan, ProblemCode::DockerChangeUndone);
+    let doubts = take_problems(&mut plan, ProblemCode::StackNameSimilar);
+    take_problems(&mut plan, ProblemCode::VariablesPartlyDeployed);
     if !plan.services.is_empty() {
         client.show(&plan, None)?;
     }
@@ -124,7 +123,7 @@ pub(super) async fn run(
     Err(failure)
 }
 
-fn take_problems(plan: &mut StackPlan, code: &str) -> Vec<String> {
+fn take_problems(plan: &mut StackPlan, code: ProblemCode) -> Vec<String> {
     let found = plan.problems.extract_if(.., |problem| problem.code == code);
     found.map(|problem| problem.what).collect()
 }
@@ -170,12 +169,15 @@ fn confirm(
 }
 
 fn success(stack: &str, plan: &StackPlan) -> String {
-    let reasons = |code: &str| {
+    let reasons = |code: ProblemCode| {
         let problems = plan.problems.iter().filter(|problem| problem.code == code);
         let reasons: Vec<&str> = problems.map(|problem| problem.what.as_str()).collect();
         (!reasons.is_empty()).then(|| reasons.join("; "))
     };
-    match (reasons(NOT_DEPLOYED), reasons(PARTLY_DEPLOYED)) {
+    match (
+        reasons(ProblemCode::VariablesNotDeployed),
+        reasons(ProblemCode::VariablesPartlyDeployed),
+    ) {
         (Some(why), _) => {
             format!("The variables of {stack} are stored. Nothing was deployed: {why}.")
         }

@@ -12,7 +12,8 @@ use swarmer_plan::operations::restart::{Progress, is_too_early, progress};
 use swarmer_plan::operations::selection::{display_name, name};
 use swarmer_plan::operations::stop::StopProgress;
 use swarmer_plan::operations::task::Task;
-use swarmer_plan::risks::{Risk, WRITER_ADDED};
+use swarmer_plan::problem_code::ProblemCode;
+use swarmer_plan::risks::Risk;
 use swarmer_plan::spec::json::container_spec;
 use swarmer_plan::spec::node::find_node;
 use swarmer_plan::spec::pins::ServiceVolumes;
@@ -242,7 +243,10 @@ pub(super) fn confirm(
     let mut confirmation = options.yes.confirm_risks(&question, risks)?;
     // Services that share a volume may start together, but the server gets their requests one at a time.
     if changes > 1 {
-        confirmation.accepted.0.insert(WRITER_ADDED.to_owned());
+        confirmation
+            .accepted
+            .0
+            .insert(ProblemCode::WriterAdded.into());
     }
     Ok(confirmation)
 }

@@ -3,7 +3,8 @@
 use serde_json::json;
 use swarmer_plan::operations::task::{Task, choose_replica};
 use swarmer_plan::operations::{Obstacle, selection};
-use swarmer_plan::risks::{Risk, SERVICE_OUTSIDE_PROJECT};
+use swarmer_plan::problem_code::ProblemCode;
+use swarmer_plan::risks::Risk;
 use swarmer_plan::spec::Service;
 use swarmer_plan::spec::one_off::RUN_STACK_LABEL;
 use swarmer_plan::spec::views::ContainerView;
@@ -89,7 +90,7 @@ impl Services {
         let name = selection::name(service);
         let is_outside = name == selection::display_name(service, Some(project));
         let what = format!("{name} is not a service of this project, {project}.");
-        is_outside.then(|| Risk::new(SERVICE_OUTSIDE_PROJECT, what))
+        is_outside.then(|| Risk::new(ProblemCode::ServiceOutsideProject, what))
     }
 
     pub(super) fn several(&self, names: &[String]) -> Result<Vec<&Service>, Failure> {

@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use swarmer_compose::{LoadedProject, Translation};
 use swarmer_plan::deploys::inputs::{Comparison, ProjectInputs};
 use swarmer_plan::deploys::project::UpRequest;
+use swarmer_plan::problem_code::ProblemCode;
 use swarmer_plan::risks;
 use swarmer_plan::spec::checksum::checksum;
 use swarmer_plan::stacks::stack_changes::{StackPlan, StackProblem};
@@ -69,7 +70,7 @@ pub(super) fn find(
     plan: &StackPlan,
 ) -> Vec<StackProblem> {
     let inputs = changed_inputs(session, request, plan).into_iter();
-    let inputs = inputs.map(|what| StackProblem::warning(risks::INPUTS_CHANGED, what));
+    let inputs = inputs.map(|what| StackProblem::warning(ProblemCode::InputsChanged, what));
     inputs
         .chain(replaced_volumes(session, translation))
         .collect()
@@ -115,6 +116,6 @@ fn replaced_volumes(session: &Session, translation: &Translation) -> Option<Stac
             new.join(", "),
             old.join(", ")
         );
-        StackProblem::warning(risks::VOLUME_REPLACED, what)
+        StackProblem::warning(ProblemCode::VolumeReplaced, what)
     })
 }

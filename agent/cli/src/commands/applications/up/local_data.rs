@@ -9,6 +9,7 @@ use swarmer_compose::{Note, PinnedVolume, Translation};
 #[cfg(target_os = "linux")]
 use swarmer_copier::read_parts;
 use swarmer_core::model::size;
+use swarmer_plan::problem_code::ProblemCode;
 use swarmer_plan::risks;
 use swarmer_plan::spec::stack::Stack;
 use swarmer_plan::spec::views::VolumeView;
@@ -100,9 +101,10 @@ impl LocalData {
             let copy = copy || may_ask && consent::is_yes(&consent::prompt(&question)?);
             if !copy && !may_ask {
                 let what = left_behind(name, volume, Os::CURRENT);
-                found
-                    .risks
-                    .push(StackProblem::warning(risks::LOCAL_DATA_LEFT_BEHIND, what));
+                found.risks.push(StackProblem::warning(
+                    ProblemCode::LocalDataLeftBehind,
+                    what,
+                ));
                 continue;
             }
             let text = match (exists, copy) {

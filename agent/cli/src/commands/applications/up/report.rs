@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use swarmer_compose::Note;
+use swarmer_plan::problem_code::ProblemCode;
 use swarmer_plan::spec::checksum::checksum;
 use swarmer_plan::stacks::stack_changes::{
     Act, ServiceChanges, StackPlan, StackProblem, name_in_file,
@@ -47,7 +48,7 @@ impl Report<'_> {
             .plan
             .problems
             .iter()
-            .filter(|problem| problem.code == StackProblem::NOTE);
+            .filter(|problem| problem.code == ProblemCode::StackNote);
         notes
             .map(Note::to_string)
             .chain(problems.map(|problem| problem.what.clone()))
@@ -80,7 +81,7 @@ impl Report<'_> {
         let current = self
             .plan
             .warnings()
-            .filter(|problem| problem.code != StackProblem::NOTE);
+            .filter(|problem| problem.code != ProblemCode::StackNote);
         lines.extend(current.map(|problem| warning(&problem.what)));
         lines.extend(self.news.iter().map(note_line));
         lines
@@ -143,7 +144,10 @@ mod tests {
                 service_changes("shop_web", Some(&old), &new),
                 service_changes("shop_worker", None, &new),
             ],
-            problems: vec![StackProblem::warning("job_running", "waits".to_owned())],
+            problems: vec![StackProblem::warning(
+                ProblemCode::JobRunning,
+                "waits".to_owned(),
+            )],
             ..StackPlan::default()
         };
         let note = |text: &str, is_warning| Note {

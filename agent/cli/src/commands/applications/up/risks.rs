@@ -1,6 +1,7 @@
 //! Finds the risks that only this machine can see: an outdated checkout, and variables that are meant for another stack.
 
 use swarmer_plan::deploys::project::UpRequest;
+use swarmer_plan::problem_code::ProblemCode;
 use swarmer_plan::risks;
 use swarmer_plan::spec::labels::API_LABEL;
 use swarmer_plan::stacks::stack_changes::{Change, StackPlan, StackProblem, name_in_file};
@@ -44,14 +45,14 @@ pub(super) async fn find(
         && !state.is_preview
         && git::is_behind(&project.directory, &old.commit)
     {
-        found.push(StackProblem::warning(risks::CHECKOUT_OUTDATED, format!("{name} runs commit {:.7}, which this checkout does not contain, so this deploy may undo it. Run `git pull` first, unless that commit was squashed or rebased into this branch.", old.commit)));
+        found.push(StackProblem::warning(ProblemCode::CheckoutOutdated, format!("{name} runs commit {:.7}, which this checkout does not contain, so this deploy may undo it. Run `git pull` first, unless that commit was squashed or rebased into this branch.", old.commit)));
     }
     if let Some(names) = request
         .inputs
         .as_ref()
         .and_then(|now| before.vanished_variables(now, plan))
     {
-        found.push(StackProblem::warning(risks::VARIABLES_VANISHED, format!("The env files of {name} had these variables in its last deploy, but lack them now: {names}.")));
+        found.push(StackProblem::warning(ProblemCode::VariablesVanished, format!("The env files of {name} had these variables in its last deploy, but lack them now: {names}.")));
     }
     let store =
         format!("Store the stack's own variables with `swarmer env import FILE --name {name}`.");
@@ -73,17 +74,19 @@ pub(super) async fn find(
         );
         found.push(StackProblem {
             subject: Some(foreign),
-            ..StackProblem::warning(risks::ENV_FILE_OF_OTHER_STACK, what)
+            ..StackProblem::warning(ProblemCode::EnvFileOfOtherStack, what)
         });
     }
     if session.variables != 0
         && !uses.overridden.is_empty()
         && let Some(file) = project.env_files.difference(&before.env_files).next()
     {
-        found.push(StackProblem::warning(risks::VARIABLES_OVERRIDDEN, format!("{file} overrides the stored variables of {name}. If it is meant for another stack, add --name.")));
+        found.push(StackProblem::warning(ProblemCode::VariablesOverridden, format!("{file} overrides the stored variables of {name}. If it is meant for another stack, add --name.")));
     }
     let overrides = new_overrides(session);
-    found.extend(overrides.map(|what| StackProblem::warning(risks::VARIABLES_OVERRIDDEN, what)));
+    found.extend(
+        overrides.map(|what| StackProblem::warning(ProblemCode::VariablesOverridden, what)),
+    );
     let uses_default = !uses.of_env_files.is_empty()
         || project
             .used_variables
@@ -94,7 +97,7 @@ pub(super) async fn find(
         && project.env_files.contains(".env")
         && let Some(other) = running_sibling(arguments, connect).await
     {
-        found.push(StackProblem::warning(risks::ENV_FILE_OF_OTHER_STACK, format!(
+        found.push(StackProblem::warning(ProblemCode::EnvFileOfOtherStack, format!(
             "The new stack {name} gets the values in .env, which may be those of {other}. {store}"
         )));
     }
@@ -136,15 +139,16 @@ pub(super) fn requested(arguments: &Arguments, session: &Session, plan: &mut Sta
         let service = problem.service.as_deref();
         let service = service.and_then(|service| name_in_file(service, &session.project.name));
         let mut removed = arguments.choices.no_host.iter();
-        problem.code == risks::HOST_DROPPED && removed.any(|name| Some(name.as_str()) == service)
+        problem.code == ProblemCode::HostDropped
+            && removed.any(|name| Some(name.as_str()) == service)
     };
     let requested = plan
         .problems
         .extract_if(.., |problem| is_requested(problem))
         .count();
     let mut others = plan.problems.iter();
-    if requested > 0 && !others.any(|problem| problem.code == risks::HOST_DROPPED) {
-        arguments.accept.with(risks::HOST_DROPPED)
+    if requested > 0 && !others.any(|problem| problem.code == ProblemCode::HostDropped) {
+        arguments.accept.with(ProblemCode::HostDropped)
     } else {
         arguments.accept.clone()
     }

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 
 use serde_json::{Value, json};
 use swarmer_compose::{SourceData, SourceMount, Translation};
+use swarmer_plan::problem_code::ProblemCode;
 use swarmer_plan::risks;
 use swarmer_plan::spec::Task;
 use swarmer_plan::spec::json::{items, string};
@@ -97,6 +98,6 @@ fn risk(data: &SourceData) -> StackProblem {
     );
     StackProblem {
         subject: Some(target.clone()),
-        ..StackProblem::warning(risks::DATA_IN_SOURCE_MOUNT, clean(&what))
+        ..StackProblem::warning(ProblemCode::DataInSourceMount, clean(&what))
     }
 }

@@ -5,10 +5,11 @@
 
 use std::collections::BTreeSet;
 
+use swarmer_plan::problem_code::ProblemCode;
 use swarmer_plan::spec::stack::Stack;
 use swarmer_plan::spec::{Node, Spec};
 use swarmer_plan::stacks::agent_ports::{allowed_nodes, node_list};
-use swarmer_plan::stacks::stack_changes::{StackPlan, StackProblem};
+use swarmer_plan::stacks::stack_changes::{ProblemSeverity, StackPlan, StackProblem};
 
 use crate::docker::specs::registry_of;
 
@@ -25,7 +26,7 @@ pub(super) fn headline(spec: &Spec) -> String {
 /// The specification of the service whose image this problem reports as missing, if it does.
 fn spec_with_missing_image<'s>(problem: &StackProblem, stack: &'s Stack) -> Option<&'s Spec> {
     let spec = stack.services.get(problem.service.as_ref()?)?;
-    (problem.code == StackProblem::IMAGE_MISSING).then_some(spec)
+    (problem.code == ProblemCode::ImageMissing).then_some(spec)
 }
 
 /// The images that the plan reports as missing from their registries.
@@ -74,7 +75,9 @@ pub fn refuse_unavailable(
                 "service {service} starts only if there is a local copy on {unknown}, where the agent is unreachable"
             )
         } else {
-            problem.fails |= starts_tasks;
+            if starts_tasks {
+                problem.severity = ProblemSeverity::Failure;
+            }
             format!(
                 "no node that can run service {service} has a local copy: correct the image's name and tag, or push the image"
             )
@@ -111,10 +114,10 @@ mod tests {
         }));
         let mut plan = StackPlan {
             services: vec![service_changes("web", is_unchanged.then_some(&spec), &spec)],
-            problems: vec![StackProblem {
-                service: Some("web".into()),
-                ..StackProblem::warning(StackProblem::IMAGE_MISSING, "in any wording".to_owned())
-            }],
+            problems: vec![
+                StackProblem::warning(ProblemCode::ImageMissing, "in any wording".to_owned())
+                    .of_service("web"),
+            ],
             ..StackPlan::default()
         };
         let stack = Stack {
@@ -150,14 +153,14 @@ mod tests {
             (&["node.id == nobody"], true, none),
         ] {
             let problem = decide(constraints, 1, false);
-            assert_eq!(problem.fails, fails, "{}", problem.what);
+            assert_eq!(problem.fails(), fails, "{}", problem.what);
             assert!(problem.what.contains(text), "{}", problem.what);
         }
     }
 
     #[test]
     fn a_deploy_that_starts_no_task_is_not_refused() {
-        assert!(!decide(&["node.id == lacks"], 1, true).fails);
-        assert!(!decide(&["node.id == lacks"], 0, false).fails);
+        assert!(!decide(&["node.id == lacks"], 1, true).fails());
+        assert!(!decide(&["node.id == lacks"], 0, false).fails());
     }
 }

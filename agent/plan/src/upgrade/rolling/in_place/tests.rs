@@ -1,3 +1,5 @@
+use swarmer_core::model::FindingCode;
+
 use super::CommandState::{Disconnected, Due, Failed, Interrupted, Running, Succeeded};
 use super::HostState::{Rebooted, SameBoot, ShutdownPending, Unreachable};
 use super::*;
@@ -277,7 +279,7 @@ fn status_names_the_node_that_a_failed_upgrade_has_drained() {
     assert!(
         found
             .iter()
-            .any(|one| one.code == "node_left_drained" && one.subject == "w4"),
+            .any(|one| one.code == FindingCode::NodeLeftDrained && one.subject.is_named("w4")),
         "{found:?}"
     );
 }
