@@ -9,8 +9,8 @@ use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 use swarmer_core::config::Secret;
-use swarmer_core::model::Role;
 use swarmer_core::model::grant::{Grant, RestrictedRole};
+use swarmer_core::model::{Role, UnixMillis};
 use swarmer_plan::alerts::DeliveryStatus;
 use swarmer_plan::alerts::targets::Format;
 use swarmer_plan::deploys::DeploySummary;
@@ -53,8 +53,8 @@ pub struct Ca {
 pub struct AlertSettings {
     pub targets: Vec<AlertTarget>,
     pub heartbeat: Option<AlertTarget>,
-    /// The end of the current mute, in Unix milliseconds.
-    pub muted_until: Option<u64>,
+    /// The end of the current mute.
+    pub muted_until: Option<UnixMillis>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -99,8 +99,7 @@ pub struct FailedConnection {
 #[derive(Serialize, Deserialize)]
 pub struct Recovered {
     pub by: String,
-    /// In Unix milliseconds.
-    pub time: u64,
+    pub time: UnixMillis,
     /// Counts the cluster's recoveries from 1.
     pub number: u64,
     /// Whether a quorum has confirmed the leader, and the answering server has the recovered state.
@@ -127,8 +126,7 @@ pub struct JobOverview {
     pub paused: bool,
     /// `swarmer stop` has paused the schedule.
     pub stopped: bool,
-    /// In Unix milliseconds.
-    pub next_due: Option<u64>,
+    pub next_due: Option<UnixMillis>,
     /// The same time as text, in the job's time zone.
     pub next_due_local: Option<String>,
     /// The newest run that has succeeded, failed or timed out.
@@ -159,14 +157,14 @@ pub struct VolumeDetails {
     /// Backups that version 0.2.0 stored have no size.
     pub sizes: Vec<BackupSize>,
     /// The times of the backups that are incomplete for this volume, or for one that is restored with it.
-    pub incomplete_in_group: BTreeSet<u64>,
+    pub incomplete_in_group: BTreeSet<UnixMillis>,
     /// The cluster was recovered, and has not found out yet which backups are complete.
     pub is_unchecked: bool,
 }
 
 impl VolumeDetails {
     /// Describes which volumes and services a restore of the group's backups from `time` affects.
-    pub fn restore_effects(group: &[Self], time: u64) -> Vec<String> {
+    pub fn restore_effects(group: &[Self], time: UnixMillis) -> Vec<String> {
         let mut restored = Vec::new();
         let mut services = BTreeSet::new();
         let mut notes = Vec::new();
@@ -217,8 +215,8 @@ pub struct Identity {
     pub stack: Option<String>,
     /// The ID of the caller's token.
     pub token: Option<String>,
-    /// When the token expires, in Unix milliseconds.
-    pub expires: Option<u64>,
+    /// When the token expires.
+    pub expires: Option<UnixMillis>,
     /// `STACK:DC`.
     pub cluster: String,
     /// The registry's host name and port.
@@ -281,19 +279,18 @@ pub struct TokenSummary {
     pub id: String,
     pub role: TokenRole,
     pub description: String,
-    /// In milliseconds of cluster time; for a restricted token, in Unix milliseconds.
+    /// In milliseconds of cluster time; for a restricted token.
     pub created: u64,
     pub revoked: bool,
-    /// In Unix milliseconds, if the date is known.
+    ///, if the date is known.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub created_at: Option<u64>,
+    pub created_at: Option<UnixMillis>,
 
     /// The stacks to which the token is limited, separated by commas.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub stack: Option<String>,
-    /// In Unix milliseconds.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub expires: Option<u64>,
+    pub expires: Option<UnixMillis>,
 }
 
 /// The token must never be logged, so this has no `Debug`.

@@ -1,6 +1,7 @@
 //! Responses that describe the Swarm's nodes, services, tasks and logs.
 
 use serde::{Deserialize, Serialize};
+use swarmer_core::model::UnixMillis;
 use swarmer_plan::health::service_health::{Health, Mode};
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -136,10 +137,9 @@ pub struct TaskOverview {
     pub desired_state: String,
     /// False for a task that was replaced or removed.
     pub current: bool,
-    /// In Unix milliseconds.
-    pub created: u64,
-    /// When the task entered its state, in Unix milliseconds.
-    pub since: u64,
+    pub created: UnixMillis,
+    /// When the task entered its state.
+    pub since: UnixMillis,
     pub image: String,
     pub error: Option<String>,
     #[serde(flatten)]

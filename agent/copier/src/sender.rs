@@ -119,7 +119,7 @@ impl Sender {
         if live {
             // A dirty page of a memory-mapped file can change without a new ctime. The sync write-protects all
             // pages, so the next write to any of them updates the ctime.
-            self.synced = clock::unix_millis().cast_signed();
+            self.synced = clock::unix_millis().0.cast_signed();
             syncfs(&root)?;
         }
         let begun = clock::now();

@@ -29,7 +29,7 @@ pub mod verdict;
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
-use swarmer_core::model::{Lenient, NodeId, Operator};
+use swarmer_core::model::{Lenient, NodeId, Operator, UnixMillis};
 use swarmer_core::state::{Record, State};
 
 use self::verdict::Report;
@@ -45,17 +45,16 @@ const REMEMBERED_ON_LOW_DISK: usize = 5;
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct History {
     pub deploys: Vec<Deploy>,
-    /// When the stack was removed, in Unix milliseconds.
+    /// When the stack was removed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub removed: Option<u64>,
+    pub removed: Option<UnixMillis>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Deploy {
     /// Counts from 1 for each stack.
     pub number: u64,
-    /// In Unix milliseconds.
-    pub begun: u64,
+    pub begun: UnixMillis,
     /// Who asked for it, as people read it.
     pub by: String,
     pub operator: Operator,
@@ -114,8 +113,7 @@ pub enum DeployState {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DeploySummary {
     pub number: u64,
-    /// In Unix milliseconds.
-    pub time: u64,
+    pub time: UnixMillis,
     pub by: String,
     pub back_to: Option<u64>,
     pub state: Lenient<DeployState>,
@@ -299,7 +297,7 @@ mod tests {
     pub(super) fn deploy(number: u64, progress: Progress) -> Deploy {
         Deploy {
             number,
-            begun: 0,
+            begun: UnixMillis::ZERO,
             by: "root".into(),
             operator: Operator::Root,
             back_to: None,

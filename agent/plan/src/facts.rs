@@ -4,7 +4,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use swarmer_core::model::{Fact, Finding, SlowServers};
+use swarmer_core::model::{Fact, Finding, SlowServers, UnixMillis};
 use swarmer_core::proxy::protocol::Trouble;
 use swarmer_core::proxy::traffic::TrafficBySite;
 
@@ -58,8 +58,8 @@ pub const IMAGES_MISSING: Fact<u64> = Fact {
 };
 /// The size in bytes of the missing layers and manifests, counting only those that another server has.
 pub const IMAGES_MISSING_BYTES: Fact<u64> = Fact::text("images_missing_bytes");
-/// Since when (Unix milliseconds) the server has been missing image data. Empty if nothing is missing.
-pub const IMAGES_MISSING_SINCE: Fact<u64> = Fact::text("images_missing_since");
+/// Since when the server has been missing image data. Empty if nothing is missing.
+pub const IMAGES_MISSING_SINCE: Fact<UnixMillis> = Fact::text("images_missing_since");
 /// After a recovery: the images whose content is on no server, as a list for people. Empty if there are none.
 pub const IMAGES_LOST: Fact<String> = Fact::text("images_lost");
 /// `true` after a recovery, until a second server has joined.
@@ -97,8 +97,8 @@ pub const SWARM_TASKS: Fact<Vec<String>> = Fact::list("swarm_tasks");
 pub const STOPPING_CONTAINERS: Fact<String> = Fact::text("stopping_containers");
 /// The digest of the server's newest backup of the Swarm's state.
 pub const SWARM_COPY: Fact<String> = Fact::text("swarm_copy");
-/// Since when (Unix milliseconds) the server has failed to back up the Swarm's state. Empty if backups succeed.
-pub const SWARM_NOT_COPIED: Fact<u64> = Fact::text("swarm_not_copied");
+/// Since when the server has failed to back up the Swarm's state. Empty if backups succeed.
+pub const SWARM_NOT_COPIED: Fact<UnixMillis> = Fact::text("swarm_not_copied");
 /// Why this server does not recover a Swarm that has lost its managers.
 pub const SWARM_NOT_RECOVERED: Fact<String> = Fact::text("not_revived");
 /// The address of a second agent that runs with a copy of the node's data directory. The leader adds this fact.
@@ -110,7 +110,7 @@ pub const SWARM_GENERATION: Fact<u64> = Fact::text("swarm_generation");
 /// The engine's node id in the Swarm; empty if it is in none.
 pub const SWARM_NODE: Fact<String> = Fact::text("swarm_node");
 /// Reported by servers: the findings about scheduled jobs.
-pub const JOB_FINDINGS: Fact<Vec<(Finding, Option<u64>)>> = Fact::json("job_findings");
+pub const JOB_FINDINGS: Fact<Vec<(Finding, Option<UnixMillis>)>> = Fact::json("job_findings");
 /// Reported by the cluster's leader: the names of the stored variables that each running stack lacks.
 pub const VARIABLES_UNDEPLOYED: Fact<ByName<BTreeSet<String>>> =
     Fact::sorted_json("variables_undeployed");

@@ -107,7 +107,7 @@ impl Monitor {
                 report
                     .requests
                     .drain(..report.requests.len().saturating_sub(MAX_UNSENT - 1));
-                report.requests.push((clock::unix_millis(), requests));
+                report.requests.push((clock::unix_millis().0, requests));
             }
             report.answers = self.totals.clone();
             report.traffic = traffic;

@@ -3,6 +3,7 @@
 use std::cmp::Reverse;
 use std::collections::VecDeque;
 
+use swarmer_core::model::UnixMillis;
 use swarmer_core::proxy::names::Place;
 use swarmer_core::proxy::traffic::{Check, Traffic};
 
@@ -28,7 +29,7 @@ pub(crate) struct TrafficWindow {
     /// The newest result is first.
     checks: VecDeque<Check>,
     place: Option<Place>,
-    failing_since: Option<u64>,
+    failing_since: Option<UnixMillis>,
 }
 
 /// Returns the failures and the successes.
@@ -51,8 +52,8 @@ impl TrafficWindow {
         self.samples.iter().chain([&self.earlier])
     }
 
-    /// `now` is in Unix milliseconds.
-    pub(crate) fn add(&mut self, mut sample: Sample, now: u64) {
+    /// `now` is.
+    pub(crate) fn add(&mut self, mut sample: Sample, now: UnixMillis) {
         // The route that fails its check stays the one that is checked.
         if let Some(place) = sample.place.take()
             && !self.check().has_failed()
@@ -168,7 +169,7 @@ mod tests {
                 place: Place::parse("a.test").ok(),
                 ..Sample::default()
             };
-            window.add(sample, 7);
+            window.add(sample, UnixMillis(7));
             if window.suspect().is_some() {
                 window.add_check(check);
             }
@@ -201,7 +202,7 @@ mod tests {
         run(window, 2, [0, 3, 1], FAILED);
         let idle = run(window, 100, [0; 3], FAILED);
         assert_eq!((idle.errors, idle.unanswered, idle.check), (6, 2, FAILED));
-        assert_eq!(idle.failing_since, Some(7));
+        assert_eq!(idle.failing_since, Some(7).map(UnixMillis));
         assert_eq!(run(window, 1, [0, 1, 0], FAILED).errors, 7);
         assert_eq!(run(window, 3, [0; 3], Check::Passed), Traffic::default());
     }

@@ -37,7 +37,7 @@ pub fn run(target: &str, seeds: Vec<Vec<u8>>, decode: impl Fn(&[u8])) {
     }
     let seconds = env::var("SWARMER_FUZZ").ok();
     let seconds = seconds.map(|text| text.parse().expect("SWARMER_FUZZ is a number of seconds"));
-    let mut random = Random(seconds.map_or(1, |_| clock::unix_millis() | 1));
+    let mut random = Random(seconds.map_or(1, |_| clock::unix_millis().0 | 1));
     let start = clock::now();
     let mut tried = 0;
     let goes_on = |tried| match seconds {

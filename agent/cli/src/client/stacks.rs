@@ -13,7 +13,6 @@ use swarmer_core::model::duration;
 use swarmer_plan::deploys::project::Command;
 use swarmer_plan::deploys::verdict::DEFAULT_TIMEOUT;
 use swarmer_plan::problem_code::ProblemCode;
-use swarmer_plan::risks;
 use swarmer_plan::spec::stack::Stack;
 use swarmer_plan::stacks::stack_changes::{Act, StackPlan, StackProblem};
 use swarmer_runtime::http_client::{AgentClient, ClientError, Request, escape, escape_path};

@@ -5,6 +5,7 @@ use std::net::IpAddr;
 
 use ipnet::IpNet;
 use serde::{Deserialize, Serialize};
+use swarmer_core::model::UnixMillis;
 
 /// The state of a host. It has no `Debug`, because `config` and `daemon_json` can contain secrets.
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -13,8 +14,8 @@ pub struct Facts {
     /// The content of /etc/machine-id. Machines cloned from one disk can share it.
     pub machine_id: String,
     pub system: System,
-    /// The host's clock, in milliseconds since 1970, read just before the facts are printed.
-    pub clock_ms: u64,
+    /// The host's clock, read just before the facts are printed.
+    pub clock_ms: UnixMillis,
     /// Free and total bytes of the file system that holds /var/lib/swarmer.
     pub disk_free: u64,
     pub disk_total: u64,

@@ -7,7 +7,7 @@ use serde_json::json;
 use swarmer_api::join_client::{JoinChannel, JoinError};
 use swarmer_api::responses::{CreatedToken, TokenSummary};
 use swarmer_core::config::{Secret, SiteSettings};
-use swarmer_core::model::{ClusterStatus, MemberStatus, MemberSummary, Role, text};
+use swarmer_core::model::{ClusterStatus, MemberStatus, MemberSummary, Role, UnixMillis, text};
 use swarmer_plan::network::NetworkSettings;
 use swarmer_plan::{facts, health};
 use swarmer_runtime::http_client::{self, AgentClient};
@@ -261,8 +261,8 @@ fn existing(status: &ClusterStatus, site: SiteSettings) -> Existing {
         members: members.collect(),
         is_restored: false,
         site,
-        clock_offset: (status.time != 0)
-            .then(|| status.time.wrapping_sub(clock::unix_millis()).cast_signed()),
+        clock_offset: (status.time != UnixMillis::ZERO)
+            .then(|| status.time.millis_ahead_of(clock::unix_millis())),
     }
 }
 

@@ -105,10 +105,7 @@ impl Host {
     pub(super) async fn inspect(&self) -> Result<Candidate, Failure> {
         let mut process = self.start("inspect", &()).await?;
         let facts: Facts = self.read(&mut process).await?;
-        let clock_offset = facts
-            .clock_ms
-            .wrapping_sub(clock::unix_millis())
-            .cast_signed();
+        let clock_offset = facts.clock_ms.millis_ahead_of(clock::unix_millis());
         let status = if facts.agent_running {
             self.status().await.ok()
         } else {

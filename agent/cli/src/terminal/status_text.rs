@@ -1,10 +1,11 @@
 //! The text of `swarmer status`.
 
 use std::fmt::Write as _;
+use std::time::Duration;
 
 use swarmer_core::model::duration::{age, ago};
 use swarmer_core::model::{
-    CheckStatus, ClusterStatus, Finding, Lenient, MemberStatus, MemberSummary, Severity,
+    CheckStatus, ClusterStatus, Finding, Lenient, MemberStatus, MemberSummary, Severity, UnixMillis,
 };
 use swarmer_plan::{facts, health};
 use swarmer_runtime::task::clock;
@@ -89,7 +90,9 @@ fn describe(text: &mut String, finding: &Finding) {
         Severity::Fails => paint(BAD, "FAILING"),
         Severity::Warns => paint(WARNING, "warning"),
     };
-    let since = finding.since.map(|since| format!(", for {}", age(since)));
+    let since = finding
+        .since
+        .map(|since| format!(", for {}", age(Duration::from_millis(since))));
     let since = since.unwrap_or_default();
     let _ = writeln!(
         text,
@@ -118,7 +121,7 @@ fn steps(text: &mut String, finding: &Finding, indent: usize) {
 }
 
 fn leader(status: &ClusterStatus) -> String {
-    let contact = ago(status.leader_contact);
+    let contact = ago(Duration::from_millis(status.leader_contact));
     match (&status.leader, &status.problem) {
         (Some(leader), None) => format!("{leader} (term {})", status.term),
         (Some(leader), Some(_)) => format!("{leader} was the leader, last contact {contact}"),
@@ -153,7 +156,7 @@ fn certificate(expires: Option<u64>, now: u64) -> String {
     match expires {
         Some(expires) if expires > now.saturating_add(RENEWAL_OVERDUE) => "valid".to_owned(),
         Some(expires) if expires > now => {
-            format!("expires in {}", age((expires - now).saturating_mul(1000)))
+            format!("expires in {}", age(Duration::from_secs(expires - now)))
         }
         Some(_) => "EXPIRED".to_owned(),
         None => String::new(),
@@ -177,13 +180,16 @@ fn table(status: &ClusterStatus) -> Table {
         (3, Some("failing" | UNREACHABLE)) | (6, Some("EXPIRED")) => BAD,
         _ => PLAIN,
     });
-    let now = clock::unix_millis() / 1000;
+    let now = clock::unix_millis().as_secs();
     for member in &status.members {
         // The last report of a dead node is outdated.
         let is_alive = member.status == MemberStatus::Alive;
         let swarm = is_alive.then(|| member.reported(facts::SWARM));
         let state = match state(status, member) {
-            UNREACHABLE => format!("{UNREACHABLE} for {}", age(member.since)),
+            UNREACHABLE => format!(
+                "{UNREACHABLE} for {}",
+                age(Duration::from_millis(member.since))
+            ),
             state => state.to_owned(),
         };
         table.row([
@@ -191,7 +197,10 @@ fn table(status: &ClusterStatus) -> Table {
             member.raft_role(),
             member.address.clone(),
             state,
-            member.lease_age.map_or_default(age),
+            member
+                .lease_age
+                .map(Duration::from_millis)
+                .map_or_default(age),
             swarm.unwrap_or_default(),
             certificate(member.fact(facts::CERTIFICATE_EXPIRES), now),
             version(member),
@@ -205,7 +214,7 @@ fn version(member: &MemberSummary) -> String {
     let Some(built) = member.fact(facts::MACHINE_IMAGE_BUILT) else {
         return member.version.clone();
     };
-    let time = clock::utc(built.saturating_mul(1000));
+    let time = clock::utc(UnixMillis::from_secs(built));
     let date = time.get(.."YYYY-MM-DD".len()).unwrap_or_default();
     format!("{} (image of {date})", member.version)
 }

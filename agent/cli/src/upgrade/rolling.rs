@@ -12,7 +12,7 @@ mod volumes;
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use swarmer_core::model::{ClusterStatus, MemberStatus, MemberSummary, NodeId};
+use swarmer_core::model::{ClusterStatus, MemberStatus, MemberSummary, NodeId, UnixMillis};
 use swarmer_plan::health::spare_servers;
 use swarmer_plan::membership::removal::may_have_last_copies;
 use swarmer_plan::upgrade::rolling::{Machine, RollingUpgrade, UpgradeState, UpgradeStep};
@@ -32,10 +32,10 @@ use crate::failure::Failure;
 use crate::terminal::output;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
-/// The milliseconds between the heartbeats that show other terminals that this one runs the upgrade.
-const HEARTBEAT: u64 = 5_000;
-/// A gap of this many milliseconds between two polls means that this machine was suspended.
-const ASLEEP: u64 = 60_000;
+/// The time between the heartbeats that show other terminals that this one runs the upgrade.
+const HEARTBEAT: Duration = Duration::from_secs(5);
+/// A gap of this length between two polls means that this machine was suspended.
+const ASLEEP: Duration = Duration::from_mins(1);
 /// How long to wait before asking a node to leave again.
 const LEAVES_AGAIN: Duration = Duration::from_secs(60);
 
@@ -66,8 +66,8 @@ pub(super) struct Orchestrator<'c> {
     leads_since: Option<Instant>,
     demotion: Option<demotion::Demotion>,
     spreading: Option<Spreading>,
-    /// When the cluster was last polled, in Unix milliseconds.
-    looked: u64,
+    /// When the cluster was last polled.
+    looked: UnixMillis,
     /// Since when the next machine could have begun, and when the latest status was requested (L6).
     ready_since: Option<Instant>,
     requested: Instant,
@@ -150,7 +150,7 @@ impl<'c> Orchestrator<'c> {
     /// Extends the timeouts after a suspend, during which no failure could be observed.
     fn wake(&mut self) {
         let now = clock::unix_millis();
-        let slept = now.saturating_sub(std::mem::replace(&mut self.looked, now));
+        let slept = now - std::mem::replace(&mut self.looked, now);
         if slept > ASLEEP {
             self.roll.has_slept(slept);
         }
@@ -160,7 +160,7 @@ impl<'c> Orchestrator<'c> {
     async fn hear(&mut self, status: &ClusterStatus) -> Result<(), Failure> {
         self.obey(status).await?;
         let now = clock::unix_millis();
-        let is_due = now.saturating_sub(self.roll.driver.heard) >= HEARTBEAT;
+        let is_due = now - self.roll.driver.heard >= HEARTBEAT;
         if !is_due || self.roll.state == UpgradeState::Ended {
             return Ok(());
         }
@@ -326,7 +326,7 @@ impl<'c> Orchestrator<'c> {
         machine: &Machine,
         status: &ClusterStatus,
     ) -> Result<StepOutcome, Failure> {
-        let took = Duration::from_millis(clock::unix_millis().saturating_sub(machine.since));
+        let took = clock::unix_millis() - machine.since;
         let member = status.member(machine.id);
         let hand = self.node_progress.get(&machine.id);
         if let Some(member) = member

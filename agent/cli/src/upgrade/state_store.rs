@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use serde::Serialize;
 use serde_json::json;
 use swarmer_api::responses::StoredUpgrade;
-use swarmer_core::model::ClusterStatus;
+use swarmer_core::model::{ClusterStatus, UnixMillis};
 use swarmer_plan::upgrade::rolling::{RollingUpgrade, UpgradeState};
 use swarmer_plan::upgrade::settings::Settings;
 use swarmer_runtime::disk;
@@ -123,7 +123,7 @@ impl<'c> StateStore<'c> {
     pub(super) async fn load_settings(
         &self,
         status: &ClusterStatus,
-        begun: u64,
+        begun: UnixMillis,
     ) -> Result<Option<Settings>, Failure> {
         let own: Option<Settings> = serde_json::from_slice(&read(&self.settings)?).ok();
         let is_meant = |settings: &Settings| settings.begun == begun;

@@ -4,7 +4,7 @@ use std::fmt::Write as _;
 use std::time::Duration;
 
 use swarmer_core::model::duration::{self, age};
-use swarmer_core::model::{ClusterStatus, MemberSummary};
+use swarmer_core::model::{ClusterStatus, MemberSummary, UnixMillis};
 use swarmer_plan::upgrade::rolling::{RollingUpgrade, UpgradeState, UpgradeStep};
 
 use crate::terminal::table::Table;
@@ -185,7 +185,7 @@ pub(super) fn step(step: &UpgradeStep, in_place: bool) -> String {
     }
 }
 
-pub(super) fn state(roll: &RollingUpgrade, now: u64) -> String {
+pub(super) fn state(roll: &RollingUpgrade, now: UnixMillis) -> String {
     let done = roll.names_at(&UpgradeStep::Done).len();
     let all = roll.machines.len();
     let word = match &roll.state {
@@ -202,7 +202,7 @@ pub(super) fn state(roll: &RollingUpgrade, now: u64) -> String {
     let mut table = Table::new(&["NODE", "ROLE", "OLD VERSION", "STEP", "ELAPSED"]);
     for machine in &roll.machines {
         let since = if machine.is_in_hand() {
-            age(now.saturating_sub(machine.since))
+            age(now - machine.since)
         } else {
             String::new()
         };

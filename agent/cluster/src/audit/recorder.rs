@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 use rustls::pki_types::CertificateDer;
-use swarmer_core::model::{NodeId, TokenId};
+use swarmer_core::model::{NodeId, TokenId, UnixMillis};
 use swarmer_plan::audit::{
     Actor, ActorRole, Backlog, Class, Entry, Interface, is_read, without_secrets,
 };
@@ -87,7 +87,7 @@ impl Recorder {
 }
 
 impl Recording {
-    pub(super) fn arrived_at(&mut self, time: u64) {
+    pub(super) fn arrived_at(&mut self, time: UnixMillis) {
         if let Some((_, entry)) = self.0.as_deref_mut() {
             entry.time = time;
             entry.last = time;

@@ -12,7 +12,7 @@ use swarmer_api::credentials::{FounderBundle, NodeCredentials, ServerSecrets};
 use swarmer_api::join_messages::{Description, JoinReply, Login};
 use swarmer_core::model::{
     CaRow, ClusterId, ClusterTime, Member, MemberStatus, NodeId, Op, Operator, Reply, Requester,
-    Role, TokenId, TokenRow,
+    Role, TokenId, TokenRow, UnixMillis,
 };
 use swarmer_core::state::RecordError;
 use swarmer_core::state::epoch::Epoch;
@@ -125,7 +125,7 @@ impl Authority {
         by: Operator,
         role: Role,
         description: &str,
-        expires: Option<u64>,
+        expires: Option<UnixMillis>,
     ) -> Result<Token, AuthorityError> {
         let seed = open(&self.data_key(), JOIN_KEY, &self.ca_row().sealed_join_key)?;
         let join_key = JoinKey::from_seed(&seed)?;
@@ -268,9 +268,8 @@ impl Authority {
             address: None,
             token: Some(token),
         };
-        let left = expires_at(&self.store.state(), token).map_or(Duration::MAX, |expires| {
-            Duration::from_millis(expires.saturating_sub(clock::unix_millis()))
-        });
+        let left = expires_at(&self.store.state(), token)
+            .map_or(Duration::MAX, |expires| expires - clock::unix_millis());
         let lifetime = Lifetime(self.node.certificate.min(left));
         let certificate = self.ca()?.sign(csr, &subject, clock::wall(), lifetime)?;
         Ok((certificate, self.ca_row().cert_pem))

@@ -1,7 +1,7 @@
 //! Creates, checks and revokes viewer, deployer and maintainer tokens. Only servers have their records.
 
 use swarmer_core::model::grant::Grant;
-use swarmer_core::model::{NewEvent, Operator, Requester, Subject, TokenId};
+use swarmer_core::model::{NewEvent, Operator, Requester, Subject, TokenId, UnixMillis};
 use swarmer_core::state::RecordError;
 use swarmer_plan::access::{
     RESTRICTED_TOKENS, RestrictedTokenRow, TokenRefusal, restricted_token, restricted_tokens,
@@ -43,13 +43,13 @@ pub fn check(store: &Store, text: &str) -> Result<(Grant, TokenId), TokenRefusal
     }
 }
 
-/// Creates a token. Its text is returned here, and is stored nowhere. `expires` is in Unix milliseconds.
+/// Creates a token. Its text is returned here, and is stored nowhere. `expires` is.
 pub async fn create(
     store: &Store,
     by: Operator,
     grant: Grant,
     description: &str,
-    expires: Option<u64>,
+    expires: Option<UnixMillis>,
 ) -> Result<(RestrictedToken, RestrictedTokenRow), RestrictedTokenError> {
     let refused = RestrictedTokenError::Refused;
     if description.len() > MAX_DESCRIPTION || description.contains(char::is_control) {

@@ -26,8 +26,8 @@ const WORKERS: usize = 16;
 const LONG_PAUSE: Duration = Duration::from_secs(30);
 /// How often the leader looks for nodes that have not followed the recovery.
 const SEARCH_EVERY: Duration = Duration::from_secs(10);
-/// After this many milliseconds, the former servers' addresses probably belong to other machines.
-const SEARCH_FOR: u64 = 30 * 24 * 3600 * 1000;
+/// After this time, the former servers' addresses probably belong to other machines.
+const SEARCH_FOR: Duration = Duration::from_hours(30 * 24);
 
 impl Recoveries {
     /// Asks the reachable members whether there is a newer epoch, and whether this server was rolled back. The server
@@ -133,7 +133,7 @@ impl Recoveries {
             .filter(|member| member.id != self.parts.node.id);
         let missing = others.filter(|member| everybody || member.status != MemberStatus::Alive);
         let mut targets: BTreeSet<Target> = missing.map(|member| target(member)).collect();
-        if clock::unix_millis() < recovery.epoch.time.saturating_add(SEARCH_FOR) {
+        if clock::unix_millis() < recovery.epoch.time + SEARCH_FOR {
             targets.extend(recovery.former.iter().filter_map(|(node, server)| {
                 let node = *node;
                 let role = Role::Server;

@@ -1,4 +1,5 @@
 use serde_json::json;
+use swarmer_core::model::UnixMillis;
 use swarmer_plan::jobs::{job_of, prepare, run_spec, template};
 use swarmer_plan::operations::run::is_abandoned;
 use swarmer_plan::spec::Service;
@@ -127,7 +128,7 @@ fn a_run_has_the_template_s_pinned_volumes_but_is_not_part_of_the_stack() {
         &Service(json!({ "Spec": spec })),
         &[],
         |_| false,
-        0
+        UnixMillis::ZERO
     ));
     let [one, other] = ["a", "b"].map(|end| {
         let job = format!("{}{end}", "x".repeat(62));

@@ -12,8 +12,9 @@ use super::finding::Finding;
 use super::id::NodeId;
 use super::member::{MemberStatus, Ports, Role};
 use super::{CheckStatus, Fact, Lenient};
+use crate::model::UnixMillis;
 
-/// The cluster as one node and the leader see it. Times are in milliseconds.
+/// The cluster as one node and the leader see it. Ages are in milliseconds.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct ClusterStatus {
@@ -41,8 +42,8 @@ pub struct ClusterStatus {
     /// The storage that clients use. `limits` has the maximum.
     pub stored: Amounts,
     pub limits: Amounts,
-    /// When this status was created, in Unix milliseconds.
-    pub time: u64,
+    /// When this status was created.
+    pub time: UnixMillis,
     /// The cluster's problems. Empty if the cluster is healthy.
     pub findings: Vec<Finding>,
     /// What the node is waiting for, while it is not yet in a cluster.
@@ -67,9 +68,9 @@ pub struct ClusterStatus {
     /// Whether `swarmer restore --rehearse` has created this cluster.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub is_rehearsal: bool,
-    /// When the cluster's CA expires, in Unix milliseconds. Only servers report this field and the next.
+    /// When the cluster's CA expires. Only servers report this field and the next.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub ca_expires: Option<u64>,
+    pub ca_expires: Option<UnixMillis>,
     /// The ID of a revoked server token whose derived operator token is still valid.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub revoked_with_login: Option<String>,
@@ -178,15 +179,15 @@ impl FailingInstance {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct SwarmSummary {
-    /// The digest of the newest backup of the Swarm's state, and its time in Unix milliseconds.
-    pub copy: Option<(String, u64)>,
+    /// The digest of the newest backup of the Swarm's state, and its time.
+    pub copy: Option<(String, UnixMillis)>,
     /// The `address:port` under which the Swarm lists each manager, by Swarm node ID.
     pub managers: BTreeMap<String, String>,
     /// Whether the Swarm's managers need an unlock key after a restart.
     pub locked: bool,
 }
 
-/// One member in a [`ClusterStatus`]. Times are in milliseconds.
+/// One member in a [`ClusterStatus`]. Ages are in milliseconds.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct MemberSummary {

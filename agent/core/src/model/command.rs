@@ -17,6 +17,7 @@ use super::time::ClusterTime;
 use super::token::{TokenId, TokenRow};
 use super::txn::{TxnOp, TxnOutcome};
 use super::user_event::UserEvent;
+use crate::model::UnixMillis;
 
 /// On whose behalf a command is proposed. The proposing server checks the requester's permissions.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -58,8 +59,8 @@ pub struct Command {
     pub requester: Requester,
     /// Set by the leader when it proposes.
     pub time: ClusterTime,
-    /// The leader's wall clock at the proposal, in Unix milliseconds. It is only used for display in events.
-    pub clock: u64,
+    /// The leader's wall clock at the proposal. It is only used for display in events.
+    pub clock: UnixMillis,
     pub op: Op,
 }
 
@@ -70,7 +71,7 @@ impl Command {
             request: None,
             requester: Requester::Agent,
             time,
-            clock: 0,
+            clock: UnixMillis::ZERO,
             op,
         }
     }

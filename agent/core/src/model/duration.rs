@@ -208,19 +208,19 @@ pub fn millis(age: Duration) -> u64 {
 }
 
 /// Formats an age as `340 ms ago`, or as `never`.
-pub fn ago(millis: u64) -> String {
-    if millis >= NEVER {
+pub fn ago(span: Duration) -> String {
+    if millis(span) == NEVER {
         "never".to_owned()
     } else {
-        format!("{} ago", age(millis))
+        format!("{} ago", age(span))
     }
 }
 
 /// Formats an age with a single unit: `340 ms`, `12 s`, `5 min`, `3 h` or `2 d`.
-pub fn age(millis: u64) -> String {
-    let seconds = millis / 1000;
+pub fn age(span: Duration) -> String {
+    let seconds = span.as_secs();
     match seconds {
-        0 => format!("{millis} ms"),
+        0 => format!("{} ms", span.as_millis()),
         1..=119 => format!("{seconds} s"),
         120..=7199 => format!("{} min", seconds / 60),
         7200..=172_799 => format!("{} h", seconds / 3600),
@@ -359,13 +359,15 @@ mod tests {
     fn what_never_was_has_an_age_that_all_programs_can_hold() {
         assert_eq!(millis(Duration::MAX), NEVER);
         assert!(i64::try_from(NEVER).is_ok());
-        assert_eq!(ago(NEVER), "never");
-        assert_eq!(ago(millis(Duration::from_secs(12))), "12 s ago");
+        assert_eq!(ago(Duration::from_millis(NEVER)), "never");
+        assert_eq!(ago(Duration::from_secs(12)), "12 s ago");
     }
 
     #[test]
     fn an_age_has_one_unit() {
-        let ages = [0, 999, 1000, 119_999, 120_000, 7_200_000, 172_800_000].map(age);
+        let ages = [0, 999, 1000, 119_999, 120_000, 7_200_000, 172_800_000]
+            .map(Duration::from_millis)
+            .map(age);
         assert_eq!(
             ages,
             ["0 ms", "999 ms", "1 s", "119 s", "2 min", "2 h", "2 d"]

@@ -11,13 +11,14 @@ use super::amounts::{Amount, Resource};
 use super::event_code::{Details, SERVICE_PASSES};
 use super::member::Role;
 use super::token::TokenId;
+use crate::model::UnixMillis;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Event {
     /// The Raft index of the command that caused the event. It is unique among events.
     pub index: u64,
-    /// In Unix milliseconds, by the leader's clock.
-    pub time: u64,
+    ///, by the leader's clock.
+    pub time: UnixMillis,
     pub subject: Subject,
     pub change: Change,
     pub by: Author,
@@ -126,13 +127,13 @@ impl NewEvent {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct EventSummary {
     pub index: u64,
-    /// When it has happened, in Unix milliseconds.
-    pub time: u64,
+    /// When it has happened.
+    pub time: UnixMillis,
     /// What kind of event this is.
     pub code: String,
     /// For the beginning of an outage: when it has ended.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub ended: Option<u64>,
+    pub ended: Option<UnixMillis>,
     /// The index of the beginning of the outage to which this event belongs.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub part_of: Option<u64>,

@@ -4,6 +4,7 @@
 //! therefore precede its evidence, as in `[failure_began 1767225600000] `.
 
 use super::event::{Change, Event, NewEvent};
+use crate::model::UnixMillis;
 
 pub const FAILURE_BEGAN: &str = "failure_began";
 pub const FAILURE_ENDED: &str = "failure_ended";
@@ -30,8 +31,8 @@ const STORED_TEXTS: [(&str, &str); 6] = [
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Details<'e> {
     pub code: &'e str,
-    /// When it has happened, in Unix milliseconds, if that was before it was recorded.
-    pub time: Option<u64>,
+    /// When it has happened, if that was before it was recorded.
+    pub time: Option<UnixMillis>,
     pub evidence: &'e str,
 }
 
@@ -40,7 +41,8 @@ impl<'e> Details<'e> {
         let tagged = || {
             let (tag, evidence) = seen.strip_prefix('[')?.split_once("] ")?;
             let (code, time) = tag.split_once(' ')?;
-            let time = Some(time.parse::<u64>().ok()?).filter(|time| *time > 0);
+            let time =
+                Some(time.parse::<UnixMillis>().ok()?).filter(|time| *time > UnixMillis::ZERO);
             Some(Self {
                 code,
                 time,
@@ -63,8 +65,8 @@ impl<'e> Details<'e> {
 impl NewEvent {
     /// `time`: when it has happened, unless that is now.
     #[must_use]
-    pub fn with_code(mut self, code: &str, time: Option<u64>) -> Self {
-        self.seen = format!("[{code} {}] {}", time.unwrap_or(0), self.seen);
+    pub fn with_code(mut self, code: &str, time: Option<UnixMillis>) -> Self {
+        self.seen = format!("[{code} {}] {}", time.unwrap_or_default(), self.seen);
         self
     }
 
@@ -81,8 +83,8 @@ impl Event {
         }
     }
 
-    /// When the event has happened, in Unix milliseconds.
-    pub fn happened(&self) -> u64 {
+    /// When the event has happened.
+    pub fn happened(&self) -> UnixMillis {
         self.details()
             .and_then(|details| details.time)
             .unwrap_or(self.time)

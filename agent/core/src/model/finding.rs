@@ -1,10 +1,11 @@
 //! Findings: the problems that `swarmer status` reports.
 
 use std::fmt;
+use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use super::{FindingCode, FindingSubject};
+use super::{FindingCode, FindingSubject, duration};
 
 /// One problem, such as "worker-5 is unreachable", with its evidence, its impact and the next step.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -79,9 +80,9 @@ impl Finding {
     }
 
     #[must_use]
-    pub fn since(self, millis: u64) -> Self {
+    pub fn since(self, age: Duration) -> Self {
         Self {
-            since: Some(millis),
+            since: Some(duration::millis(age)),
             ..self
         }
     }

@@ -33,6 +33,7 @@ mod time;
 mod token;
 mod topic;
 mod txn;
+mod unix_millis;
 mod user_event;
 
 pub use address::{DNS_PORT, PRIVATE_NETWORKS, any_address_for, is_public};
@@ -70,4 +71,5 @@ pub use time::ClusterTime;
 pub use token::{TokenId, TokenRow};
 pub use topic::Topic;
 pub use txn::{RowId, TXN_OPS, TxnError, TxnOp, TxnOutcome, TxnResult};
+pub use unix_millis::UnixMillis;
 pub use user_event::UserEvent;

@@ -4,6 +4,8 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
+use crate::model::UnixMillis;
+
 /// By site ID. A site without recent requests is left out.
 pub type TrafficBySite = BTreeMap<String, Traffic>;
 
@@ -27,8 +29,8 @@ pub struct Traffic {
     pub samples_with_errors: u8,
     /// The host name and path prefix of a failed request.
     pub route: String,
-    /// In Unix milliseconds: since when most requests have failed on this node.
-    pub failing_since: Option<u64>,
+    /// Since when most requests have failed on this node.
+    pub failing_since: Option<UnixMillis>,
     pub check: Check,
 }
 

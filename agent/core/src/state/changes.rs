@@ -4,14 +4,14 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::normalize::lowercase;
-use crate::model::{ClusterTime, Command, NodeId, Requester, Topic};
+use crate::model::{ClusterTime, Command, NodeId, Requester, Topic, UnixMillis};
 
 /// The context and side effects of the command that is being applied.
 pub(super) struct Changes {
     /// The command's raft index: the create or modify index of every row that it changes.
     pub(super) index: u64,
     pub(super) now: ClusterTime,
-    pub(super) clock: u64,
+    pub(super) clock: UnixMillis,
     /// Who requested the command. `from` is the node that received the request, or `None` for the leader's own
     /// commands.
     pub(super) requester: Requester,
@@ -32,7 +32,7 @@ impl Changes {
         Self {
             index,
             now,
-            clock: 0,
+            clock: UnixMillis::ZERO,
             requester: Requester::Agent,
             from: None,
             topics: BTreeSet::new(),

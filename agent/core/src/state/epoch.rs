@@ -7,7 +7,7 @@ use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 
-use crate::model::{Member, NewEvent, NodeId, Op, Role, Subject};
+use crate::model::{Member, NewEvent, NodeId, Op, Role, Subject, UnixMillis};
 use crate::state::{Record, RecordError, State};
 
 pub const RECOVERY: Record<Recovery> = Record::new("recovery");
@@ -20,8 +20,8 @@ const INDEX_BITS: u32 = 40;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Epoch {
     pub number: u64,
-    /// In Unix milliseconds. It orders two recoveries that did not know of each other.
-    pub time: u64,
+    /// It orders two recoveries that did not know of each other.
+    pub time: UnixMillis,
     /// A random number.
     pub id: u64,
 }
@@ -56,7 +56,11 @@ impl FromStr for Epoch {
     fn from_str(text: &str) -> Result<Self, ()> {
         let numbers: Result<Vec<u64>, _> = text.split('-').map(str::parse).collect();
         match numbers.as_deref() {
-            Ok(&[number, time, id]) => Ok(Self { number, time, id }),
+            Ok(&[number, time, id]) => Ok(Self {
+                number,
+                time: UnixMillis(time),
+                id,
+            }),
             _ => Err(()),
         }
     }
@@ -98,7 +102,7 @@ impl Recovery {
         newest: Epoch,
         me: &Member,
         kept: BTreeMap<NodeId, SocketAddr>,
-        (time, id): (u64, u64),
+        (time, id): (UnixMillis, u64),
     ) -> Self {
         let earlier = state.find(RECOVERY).ok().flatten();
         let (mut former, isolated_from) =
@@ -122,7 +126,13 @@ impl Recovery {
     }
 
     /// The recovery with which a cluster that is restored from a backup begins. `me` is its only server.
-    pub fn of_restore(state: &State, newest: Epoch, me: &Member, time: u64, random: u64) -> Self {
+    pub fn of_restore(
+        state: &State,
+        newest: Epoch,
+        me: &Member,
+        time: UnixMillis,
+        random: u64,
+    ) -> Self {
         let kept = BTreeMap::from([(me.id, me.rpc())]);
         let mut recovery = Self::after(state, newest, me, kept, (time, random));
         for server in recovery.former.values_mut() {
@@ -157,9 +167,9 @@ mod tests {
         let epoch = |number, time, id| Epoch { number, time, id };
         let ordered = [
             Epoch::default(),
-            epoch(1, 5, 9),
-            epoch(1, 6, 0),
-            epoch(2, 1, 1),
+            epoch(1, UnixMillis(5), 9),
+            epoch(1, UnixMillis(6), 0),
+            epoch(2, UnixMillis(1), 1),
         ];
         assert!(ordered.is_sorted());
         for one in ordered {

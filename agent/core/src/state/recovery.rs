@@ -2,7 +2,7 @@
 
 use super::State;
 use super::changes::Changes;
-use crate::model::{Command, KvEntry, NodeId, Op, RemovalReason};
+use crate::model::{Command, KvEntry, NodeId, Op, RemovalReason, UnixMillis};
 
 impl State {
     /// Begins an epoch at the index `first`: ends all sessions, removes the servers that are not kept, and
@@ -12,7 +12,7 @@ impl State {
     pub(crate) fn begin_epoch(
         &mut self,
         first: u64,
-        clock: u64,
+        clock: UnixMillis,
         is_kept: impl Fn(NodeId) -> bool,
         records: Vec<Op>,
     ) {

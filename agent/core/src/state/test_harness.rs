@@ -10,7 +10,7 @@ use crate::model::{
     Amounts, BootId, CaRow, CheckDefinition, CheckRow, CheckStatus, ClusterId, ClusterTime,
     Command, Genesis, KeyFingerprint, KvOp, LeaseEvent, Member, MemberStatus, Name, NodeId,
     NodeRow, Op, Ports, Registration, Reply, RequestId, Requester, Role, ServiceRow, Session,
-    SessionBehavior, SessionId, Topic,
+    SessionBehavior, SessionId, Topic, UnixMillis,
 };
 use crate::state::State;
 
@@ -45,7 +45,7 @@ impl TestState {
         let command = Command {
             request,
             requester: self.requester,
-            clock: self.time,
+            clock: UnixMillis(self.time),
             ..Command::new(ClusterTime(self.time), op)
         };
         let reply = self.state.apply(self.index, &command, &mut self.changed);

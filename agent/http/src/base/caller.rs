@@ -2,7 +2,7 @@
 
 use swarmer_core::config::ContainerAccess;
 use swarmer_core::model::grant::Grant;
-use swarmer_core::model::{NodeId, Operator, Role, TokenId};
+use swarmer_core::model::{NodeId, Operator, Role, TokenId, UnixMillis};
 use swarmer_core::state::State;
 use swarmer_plan::access::TokenRefusal;
 use swarmer_plan::access::join_tokens::expires_at;
@@ -41,8 +41,8 @@ pub struct Caller {
     pub node: Option<NodeId>,
     /// The token that the caller has sent, or with which an operator has logged in.
     pub token: Option<TokenId>,
-    /// When the caller's login through a code ends, in Unix milliseconds.
-    pub login_ends: Option<u64>,
+    /// When the caller's login through a code ends.
+    pub login_ends: Option<UnixMillis>,
     /// What a restricted token grants. Such a caller has no `role`.
     pub grant: Option<Grant>,
     /// Why the caller's token was not accepted.
@@ -111,8 +111,8 @@ impl Caller {
         }
     }
 
-    /// When the caller's access ends, in Unix milliseconds. No token or login that it creates may last longer (T10).
-    pub fn expires(&self, state: &State) -> Option<u64> {
+    /// When the caller's access ends. No token or login that it creates may last longer (T10).
+    pub fn expires(&self, state: &State) -> Option<UnixMillis> {
         let token = self.token.and_then(|id| expires_at(state, id));
         token.into_iter().chain(self.login_ends).min()
     }

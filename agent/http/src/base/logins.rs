@@ -8,7 +8,7 @@ use base64::Engine as _;
 use base64::prelude::BASE64_URL_SAFE_NO_PAD;
 use parking_lot::Mutex;
 
-use swarmer_core::model::{TokenId, duration};
+use swarmer_core::model::{TokenId, UnixMillis};
 use swarmer_core::state::State;
 use swarmer_plan::access::join_tokens;
 use swarmer_runtime::pki::random;
@@ -25,8 +25,7 @@ pub struct Login {
     pub id: TokenId,
     /// The token of the operator who requested the login, or `None` for root on this node.
     pub by: Option<TokenId>,
-    /// In Unix milliseconds.
-    pub expires: u64,
+    pub expires: UnixMillis,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -48,11 +47,11 @@ pub struct Logins(Mutex<Vec<Entry>>);
 
 impl Logins {
     /// `creator_expires` is when the access of the operator who requests the code ends.
-    pub fn add_code(&self, by: Option<TokenId>, creator_expires: Option<u64>) -> String {
+    pub fn add_code(&self, by: Option<TokenId>, creator_expires: Option<UnixMillis>) -> String {
         let login = Login {
             id: TokenId(random::bytes()),
             by,
-            expires: creator_expires.unwrap_or(u64::MAX),
+            expires: creator_expires.unwrap_or(UnixMillis::MAX),
         };
         self.add(Kind::Code, CODE, login)
     }
@@ -60,9 +59,7 @@ impl Logins {
     /// Exchanges a code for a token, once.
     pub fn log_in(&self, code: &str) -> Option<(String, Login)> {
         let mut login = self.remove(Kind::Code, code)?;
-        login.expires = login
-            .expires
-            .min(clock::unix_millis() + duration::millis(TOKEN));
+        login.expires = login.expires.min(clock::unix_millis() + TOKEN);
         Some((self.add(Kind::Token, TOKEN, login), login))
     }
 

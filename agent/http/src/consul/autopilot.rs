@@ -69,8 +69,7 @@ impl Server {
         let lease = report.leases.iter().find(|lease| lease.node == member.id);
         let age = lease.filter(|_| !leader).map_or(0, |lease| lease.age);
         let since = state.time().max(report.time).since(member.since);
-        let since = u64::try_from(since.as_millis()).unwrap_or(u64::MAX);
-        let stable_since = clock::utc(clock::unix_millis().saturating_sub(since));
+        let stable_since = clock::utc(clock::unix_millis() - since);
         let newest = report.logs.values().max().copied().unwrap_or_default();
         Self {
             id: member.id.to_string(),

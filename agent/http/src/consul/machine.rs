@@ -23,13 +23,13 @@ pub async fn host() -> Outcome {
         "Host": {
             "hostname": read("/proc/sys/kernel/hostname"),
             "uptime": uptime,
-            "bootTime": (now / 1000).saturating_sub(uptime),
+            "bootTime": (now.as_secs()).saturating_sub(uptime),
             "os": std::env::consts::OS,
             "kernelVersion": read("/proc/sys/kernel/osrelease"),
             "kernelArch": std::env::consts::ARCH,
         },
         "Disk": disk("/"),
-        "CollectionTime": now.saturating_mul(1_000_000),
+        "CollectionTime": now.0.saturating_mul(1_000_000),
         "Errors": null,
     });
     Ok(Reply::json(&answer))

@@ -78,7 +78,7 @@ fn compose(settings: &MailSettings, message: &Message) -> Result<Mail, lettre::e
             settings.from.clone(),
         ))
         .subject(subject)
-        .date(SystemTime::UNIX_EPOCH + Duration::from_millis(message.time))
+        .date(SystemTime::UNIX_EPOCH + Duration::from_millis(message.time.0))
         .message_id(Some(format!("<{}.{cluster}@{domain}>", message.id)))
         .references(format!(
             "<incident.{}.{cluster}@{domain}>",

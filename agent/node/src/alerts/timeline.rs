@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use swarmer_cluster::store::StoreError;
-use swarmer_core::model::{JsonVersion, Op};
+use swarmer_core::model::{JsonVersion, Op, UnixMillis};
 use swarmer_plan::alerts::timeline::{
     LEADERLESS_WAIT, Leaderless, TIMELINE, Timeline, deployed_services, unrecorded,
 };
@@ -26,7 +26,7 @@ pub(crate) struct Recorder {
     stored: Timeline,
     /// The same with what was observed since, which stays out of Raft so that a flapping failure causes no writes.
     current: Timeline,
-    leaderless_since: Option<u64>,
+    leaderless_since: Option<UnixMillis>,
     leaderless: Option<Leaderless>,
 }
 
@@ -71,7 +71,7 @@ impl Recorder {
             }
         } else {
             let began = *self.leaderless_since.get_or_insert(now);
-            if now.saturating_sub(began) >= LEADERLESS_WAIT * u64::from(clock::multiplier()) {
+            if now - began >= clock::scaled(LEADERLESS_WAIT) {
                 let time = self.leaderless.get_or_insert(Leaderless {
                     began,
                     ended: None,

@@ -1,12 +1,13 @@
 //! Admits a deploy: plans it, checks it, and records it unless it is a dry run. A refusal changes nothing.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use serde_json::Value;
 use swarmer_cluster::local_node::LocalNode;
 use swarmer_cluster::membership::authority::Authority;
-use swarmer_core::model::{ClusterStatus, Operator, Requester};
+use swarmer_core::model::{ClusterStatus, Operator, Requester, UnixMillis};
 use swarmer_plan::access::previews::{PREVIEWS, Preview, claimed_by};
 use swarmer_plan::deploys::project::{PROJECTS, orphan_problems};
 use swarmer_plan::deploys::variables::pattern_of;
@@ -65,7 +66,7 @@ pub enum Source {
 /// What a deploy of `swarmer up` has in addition to its stack.
 pub struct Project {
     pub previous: Choices,
-    pub started: Option<u64>,
+    pub started: Option<UnixMillis>,
     /// The commit replaces the recorded one even if nothing changes.
     pub adopts_commit: bool,
     pub orphans: BTreeSet<String>,
@@ -167,7 +168,7 @@ impl Server<'_> {
             verdict.accepts_failed_backup = request.accepted.contains(&ProblemCode::BackupFailed);
             verdict.start_at(clock::unix_millis());
             if verdict.has_default_timeout {
-                verdict.deadline += plan.stop_seconds.unwrap_or(0) * 1000;
+                verdict.deadline += plan.stop_seconds.map_or_default(Duration::from_secs);
             }
             shown.number = Some(deploys.enqueue(content, &plan, request.by, verdict).await?);
             Ok(shown)

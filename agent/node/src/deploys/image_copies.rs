@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use futures_util::future::{BoxFuture, Shared, join_all};
 use swarmer_cluster::peers::inventory;
-use swarmer_core::model::duration;
+use swarmer_core::model::{UnixMillis, duration};
 use swarmer_plan::deploys::logins::Access;
 use swarmer_plan::deploys::rollout::Failure;
 use swarmer_plan::deploys::verdict::Verdict;
@@ -39,8 +39,8 @@ const WITHOUT_DEPLOY: Duration = Duration::from_secs(20);
 #[derive(Default)]
 pub(super) struct Copying {
     copies: Vec<(MissingCopy, CopyResult)>,
-    /// Until when the deploy waits, in Unix milliseconds.
-    until: u64,
+    /// Until when the deploy waits.
+    until: UnixMillis,
 }
 
 impl Copying {
@@ -93,7 +93,7 @@ impl Deploys {
         };
         Ok(Copying {
             copies: self.start_missing(content).await?,
-            until: verdict.begun.saturating_add(patience),
+            until: verdict.begun + Duration::from_millis(patience),
         })
     }
 
@@ -105,7 +105,12 @@ impl Deploys {
         let copies = self.start_missing(content).await?;
         let results: Vec<CopyResult> = copies.iter().map(|(_, result)| result.clone()).collect();
         let _ = tokio::time::timeout(WITHOUT_DEPLOY, join_all(results)).await;
-        let warnings = Copying { copies, until: 0 }.warnings().into_iter();
+        let warnings = Copying {
+            copies,
+            until: UnixMillis::ZERO,
+        }
+        .warnings()
+        .into_iter();
         let warnings =
             warnings.map(|what| StackProblem::warning(ProblemCode::ImageNotCopied, what));
         Ok(warnings.collect())

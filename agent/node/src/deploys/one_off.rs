@@ -4,7 +4,6 @@ use std::collections::BTreeSet;
 
 use swarmer_plan::operations::start_check::{self, StartRisk};
 use swarmer_plan::problem_code::ProblemCode;
-use swarmer_plan::risks;
 use swarmer_plan::spec::Service;
 use swarmer_plan::spec::one_off::is_run;
 use swarmer_plan::spec::stack::Stack;

@@ -1,6 +1,7 @@
 //! Lets a token with a pattern claim the names that nobody has used, and forgets a purged preview (safety.md, T15).
 
 use swarmer_cluster::store::Store;
+use swarmer_core::model::UnixMillis;
 use swarmer_plan::access::previews::{
     MAX_PREVIEWS, PREVIEWS, Preview, REMOVED_PREVIEWS, RemovedPreviews, claimed_by,
 };
@@ -107,7 +108,11 @@ impl Deploys {
     }
 
     /// Refuses the deploy of a command that `started` before the preview's removal.
-    pub(super) fn check_not_removed(&self, stack: &str, started: u64) -> Result<(), DeployError> {
+    pub(super) fn check_not_removed(
+        &self,
+        stack: &str,
+        started: UnixMillis,
+    ) -> Result<(), DeployError> {
         let removed = self.store.state().get(REMOVED_PREVIEWS)?;
         if removed.was_removed_since(stack, started, clock::unix_millis()) {
             return Err(DeployError::Invalid(format!(

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use swarmer_core::model::UnixMillis;
 use swarmer_core::state::State;
 use swarmer_plan::deploys::inputs::ProjectInputs;
 use swarmer_plan::deploys::project::{Command, PROJECTS, ProjectRecord, own_volumes};
@@ -82,7 +83,7 @@ impl Deploys {
         &self,
         content: &Content,
         plan: &StackPlan,
-        started: Option<u64>,
+        started: Option<UnixMillis>,
     ) -> Result<(), DeployError> {
         let Content { stack, options } = content;
         let now = clock::unix_millis();

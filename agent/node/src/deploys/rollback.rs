@@ -1,6 +1,7 @@
 //! Builds the stack definition for a rollback to an earlier deploy, and rolls a failed deploy back automatically.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use swarmer_compose::variable_changes::{reverted_credentials, rollback_problems};
@@ -30,7 +31,7 @@ impl Deploys {
         verdict: &Verdict,
     ) -> Result<(), DeployError> {
         let patience = duration::millis(rollback_timeout(verdict.timeout()));
-        let is_late = clock::unix_millis() > verdict.deadline.saturating_add(patience);
+        let is_late = clock::unix_millis() > verdict.deadline + Duration::from_millis(patience);
         let declined = match self.start_rollback(stack, failed, verdict).await {
             // The executor's next turn uses the new variables.
             Ok(None) | Err(DeployError::Superseded | DeployError::OtherVariables { .. }) => {

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
-use swarmer_core::model::{NewEvent, Requester, Subject, duration};
+use swarmer_core::model::{NewEvent, Requester, Subject, UnixMillis};
 use swarmer_plan::deploys::executors::Executors;
 use swarmer_plan::deploys::rollout::{Failure, Goal, Rollout, RolloutStep, Time};
 use swarmer_plan::deploys::sites::SitesStep;
@@ -41,8 +41,7 @@ pub(super) struct Execution {
     rollout: Rollout,
     copying: Copying,
     begun: Instant,
-    /// In Unix milliseconds.
-    deadline: u64,
+    deadline: UnixMillis,
     /// No service has been written yet.
     is_at_start: bool,
     /// Since when all services are stable, so that their URLs are requested.
@@ -245,7 +244,7 @@ impl Deploys {
     ) -> Result<RolloutStep, DeployError> {
         let time = Time {
             unix: clock::unix_millis(),
-            elapsed: duration::millis(clock::now() - execution.begun),
+            elapsed: clock::now() - execution.begun,
         };
         if execution.is_at_start {
             let changed = deploy.changes.iter().map(|change| change.service.as_str());

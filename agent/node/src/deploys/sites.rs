@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use swarmer_core::model::duration;
+use swarmer_core::model::UnixMillis;
 use swarmer_plan::deploys::Deploy;
 use swarmer_plan::deploys::sites::{Evidence, SitesStep};
 use swarmer_plan::deploys::verdict::{Verdict, verdict_of};
@@ -51,7 +51,7 @@ impl Deploys {
             responses: &responses,
             unreachable: &unreachable,
             answered: &verdict.answered,
-            elapsed: elapsed.map_or(0, duration::millis),
+            elapsed: elapsed.unwrap_or_default(),
             is_late: elapsed.is_none() || clock::unix_millis() >= verdict.deadline,
             has_default_timeout: verdict.has_default_timeout,
         };
@@ -111,7 +111,7 @@ impl Deploys {
         let good = responses.iter().filter(|(_, response)| is_good(response));
         let good: BTreeSet<String> = good.map(|(route, _)| route.id()).collect();
         // A deploy of version 0.2.0 has no verdict, and must not get an empty one.
-        if good.is_subset(&verdict.answered) || verdict.begun == 0 {
+        if good.is_subset(&verdict.answered) || verdict.begun == UnixMillis::ZERO {
             return Ok(());
         }
         self.change_verdict(deploy, |verdict| verdict.answered.extend(good.clone()))

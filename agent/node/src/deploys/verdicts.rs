@@ -6,7 +6,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-use swarmer_core::model::{NewEvent, Requester, Subject, duration};
+use swarmer_core::model::{NewEvent, Requester, Subject};
 use swarmer_plan::deploys::log_excerpt::log_excerpt;
 use swarmer_plan::deploys::rollout::Failure;
 use swarmer_plan::deploys::verdict::{Outcome, VERDICTS, Verdict, Verdicts, verdict_of};
@@ -186,7 +186,7 @@ impl Deploys {
     pub(super) async fn delete_unused_verdicts(&self, age: Duration) -> Result<(), DeployError> {
         let named = self.named()?;
         let state = self.store.state();
-        let before = clock::unix_millis().saturating_sub(duration::millis(age));
+        let before = clock::unix_millis() - age;
         let mut deletions = Vec::new();
         for (content, record, index) in VERDICTS.entries(&state) {
             if !named.contains(content) && VERDICTS.decode(record)?.begun < before {

@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use serde_json::Value;
+use swarmer_core::model::UnixMillis;
 use swarmer_plan::spec::json::unix_millis;
 use swarmer_plan::spec::replicas::{PASSING, Replicas, TEMPORARY_REPLICAS};
 use swarmer_plan::spec::views::{ListedContainerView, PortView};
@@ -28,8 +29,8 @@ pub(super) const TRIES: usize = 50;
 const ACT: &str = "service scale";
 /// Swarm has acted on a changed service or a new task by then, or never will.
 const ACTS_WITHIN: Duration = Duration::from_secs(5);
-/// For this many milliseconds, a temporary replica is kept until a replacement runs.
-const STARTS_WITHIN: u64 = 300_000;
+/// For this long, a temporary replica is kept until a replacement runs.
+const STARTS_WITHIN: Duration = Duration::from_mins(5);
 const SERVICE_ID: &str = "com.docker.swarm.service.id";
 /// The registry login belongs to the specification that is written, which is the previous one both times.
 pub(super) const PREVIOUS_LOGIN: &str = "&registryAuthFrom=previous-spec";
@@ -169,7 +170,7 @@ impl ReplicatedServices {
 
 pub(super) fn is_old(timestamp: &Value) -> bool {
     let at = unix_millis(timestamp);
-    at > 0 && Duration::from_millis(clock::unix_millis().saturating_sub(at)) > ACTS_WITHIN
+    at > UnixMillis::ZERO && clock::unix_millis() - at > ACTS_WITHIN
 }
 
 fn set(spec: &mut Spec, replicas: Replicas) {

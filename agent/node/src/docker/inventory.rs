@@ -41,7 +41,7 @@ impl LocalEngine {
     /// The IDs of the containers that were sent a signal. The engine remembers only its latest 256 events.
     pub async fn signalled_containers(&self) -> Result<BTreeSet<String>, EngineError> {
         let filters = escape(r#"{"type":["container"],"event":["kill"]}"#);
-        let until = clock::unix_millis() / 1000;
+        let until = clock::unix_millis().as_secs();
         let path = format!("/events?since=1&until={until}&filters={filters}");
         let body = self.send("events", Request::get(&path)).await?;
         let events = serde_json::Deserializer::from_slice(&body).into_iter::<Value>();

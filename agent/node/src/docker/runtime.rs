@@ -16,7 +16,6 @@ use swarmer_plan::daemon_json::{
     self, CONTAINERD_PATH, DaemonJson, MissingGuard, Obstacle, PATH_WRAPPER, RUNTIME,
     RUNTIME_WRAPPER, START_GUARD_MISSING, finds_path_wrapper, supports_runtime,
 };
-use swarmer_plan::problem_code::ProblemCode;
 use swarmer_plan::spec::task::START_CANCELLED;
 use swarmer_plan::spec::views::InfoView;
 use swarmer_plan::volumes::start_guard::DEADLINE;

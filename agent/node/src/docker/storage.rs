@@ -8,6 +8,7 @@ use bollard::query_parameters::{PruneBuildOptionsBuilder, RemoveImageOptionsBuil
 use bytes::Bytes;
 use parking_lot::Mutex;
 use serde_json::Value;
+use swarmer_core::model::UnixMillis;
 use swarmer_plan::disks::{Build, EngineImage, stopped_tasks};
 use swarmer_plan::spec::Service;
 use swarmer_plan::spec::json::items;
@@ -35,14 +36,14 @@ pub struct Additions {
 #[derive(Default)]
 struct Pending {
     /// By start and image: when the build ended, unless it is running.
-    builds: BTreeMap<(u64, String), Option<u64>>,
+    builds: BTreeMap<(UnixMillis, String), Option<UnixMillis>>,
     pulls: BTreeSet<String>,
 }
 
 /// The build ends when this is dropped.
 pub(super) struct RunningBuild {
     additions: Arc<Additions>,
-    key: (u64, String),
+    key: (UnixMillis, String),
 }
 
 impl Drop for RunningBuild {

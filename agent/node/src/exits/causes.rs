@@ -24,8 +24,8 @@ const UNSEEN_STOP: Duration = Duration::from_secs(120);
 /// A node's report arrives with its next lease renewal.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(3);
 const REPORT_POLL: Duration = Duration::from_millis(100);
-/// A deploy assumes that nobody has stopped a task that lived for fewer milliseconds than this.
-const QUICK_EXIT: u64 = 5000;
+/// A deploy assumes that nobody has stopped a task that lived for less than this.
+const QUICK_EXIT: Duration = Duration::from_secs(5);
 
 /// Returns whether the machine is shutting down.
 type IsStopping = fn() -> BoxFuture<'static, bool>;

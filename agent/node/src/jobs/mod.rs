@@ -149,7 +149,7 @@ fn until_needed(state: &State) -> Duration {
         Some(_) => Some(DURING_RUN),
         None => job
             .next_due(job.handled_until)
-            .map(|due| Duration::from_millis(due.saturating_sub(now)).max(AFTER_PROGRESS)),
+            .map(|due| (due - now).max(AFTER_PROGRESS)),
     });
     pauses.fold(pause(state), Duration::min)
 }

@@ -115,7 +115,7 @@ impl Job<'_> {
             let state = context.store.state();
             state.find(CLUSTER).ok()??;
             let is_current = state.find(COPY).ok()?.is_some_and(|snapshot| {
-                UNIX_EPOCH + Duration::from_millis(snapshot.time) >= changed
+                UNIX_EPOCH + Duration::from_millis(snapshot.time.0) >= changed
                     && context.swarm_snapshots.has(&snapshot.digest)
             });
             if is_current || swarm::summary(&state).ok()?.locked {

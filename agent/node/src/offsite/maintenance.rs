@@ -49,7 +49,7 @@ impl Job<'_> {
         restic.forget(&expired).await?;
         self.record_backups(&restic.check_owner(self.me).await?)
             .await?;
-        let is_due = short || progress.pruned / PRUNE_EVERY != now / PRUNE_EVERY;
+        let is_due = short || !progress.pruned.shares_period(now, PRUNE_EVERY);
         // restic refuses to prune a repository that lacks data.
         if is_due && progress.health.damage.is_none() {
             restic.prune().await?;

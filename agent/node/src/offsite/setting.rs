@@ -1,5 +1,6 @@
 //! The setting of the off-site backup, whose credentials and key are encrypted in the cluster's state.
 
+use swarmer_core::model::duration;
 use swarmer_core::state::State;
 use swarmer_plan::offsite::{OFFSITE, Offsite, Progress, Setting};
 use swarmer_plan::volumes::Repository;
@@ -55,7 +56,7 @@ pub fn record_after_restore(
         key: stored.key,
         setting: Some(Setting {
             to: record::repository(key, address, environment)?,
-            every: every.unwrap_or(Setting::DEFAULT_INTERVAL),
+            every: every.unwrap_or(duration::millis(Setting::DEFAULT_INTERVAL)),
         }),
         progress: Progress {
             since: now,

@@ -109,7 +109,7 @@ impl VolumeBackups {
             }
             break chosen;
         };
-        let times: BTreeSet<u64> = chosen.values().map(|part| part.time / 1000).collect();
+        let times: BTreeSet<u64> = chosen.values().map(|part| part.time.as_secs()).collect();
         if times.len() > 1 {
             let each = chosen
                 .iter()

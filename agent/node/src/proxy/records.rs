@@ -211,7 +211,7 @@ pub fn inventory(state: &State, node: &LocalNode) -> Result<Inventory, RecordErr
 
 /// The time in Unix seconds.
 pub(super) fn now() -> u64 {
-    clock::unix_millis() / 1000
+    clock::unix_millis().as_secs()
 }
 
 /// The record of a certificate whose chain and key are given in PEM.

@@ -48,7 +48,7 @@ impl Images {
         let Some(image) = image.filter(|_| is_build_tag(tag)) else {
             return Ok(());
         };
-        let now = Some(clock::unix_millis() / 1000);
+        let now = Some(clock::unix_millis().as_secs());
         for (name, repository) in self.index.repositories_below(stack_of(&image.repository)) {
             let digest = repository.tags.get(tag).map(|record| &record.digest);
             let Some(digest) = digest.filter(|digest| image.digest.as_ref() == Some(digest)) else {
@@ -192,7 +192,7 @@ impl ExpiryLoop {
         used.extend(all.values().flat_map(History::images).cloned());
         let used: Vec<ImageName> = used.iter().filter_map(|it| ImageName::parse(it)).collect();
         let rules = policy(store);
-        let now = clock::unix_millis() / 1000;
+        let now = clock::unix_millis().as_secs();
         for name in self.images.index.repositories().into_keys() {
             // An operator's retention rule replaces the default.
             let has_rule = rules.iter().any(|rule| rule.is_about(&name));
@@ -205,7 +205,7 @@ impl ExpiryLoop {
                 .get(stack_of(&name))
                 .into_iter()
                 .flat_map(|history| &history.deploys);
-            let times: Vec<u64> = deploys.map(|deploy| deploy.begun / 1000).collect();
+            let times: Vec<u64> = deploys.map(|deploy| deploy.begun.as_secs()).collect();
             let before = expiry_time(&times, self.grace.as_secs(), now);
             let gone = expired_builds(&name, &repository, &used, before);
             let removed = self.images.index.delete_all(&name, gone, listed).await?;

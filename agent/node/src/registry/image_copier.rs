@@ -193,7 +193,7 @@ impl Images {
         let bytes = bytes::Bytes::from(index.to_string());
         let digest = digest_of(&bytes, Algorithm::Sha256);
         let manifest = Manifest::parse(&bytes, "").map_err(Refusal::manifest)?;
-        let record = ManifestRecord::new(manifest, bytes.len(), clock::unix_millis() / 1000);
+        let record = ManifestRecord::new(manifest, bytes.len(), clock::unix_millis().as_secs());
         self.store(&digest, bytes).await?;
         let tags = vec![(tag, TagRecord::new(digest.clone(), record.pushed))];
         self.index.put(repository, &digest, &record, tags).await?;

@@ -93,7 +93,7 @@ impl Images {
         self.admit_manifest(limits, name, &digest, &bytes).await?;
         self.copy(&manifest.needs).await?;
         let parts = self.secure_parts(repository, &manifest, limits).await?;
-        let record = ManifestRecord::new(manifest, bytes.len(), clock::unix_millis() / 1000);
+        let record = ManifestRecord::new(manifest, bytes.len(), clock::unix_millis().as_secs());
         self.store(&digest, bytes).await?;
         let tags = tags.into_iter().map(|tag| {
             let record = TagRecord::new(digest.clone(), record.pushed);
@@ -135,7 +135,7 @@ impl Images {
             };
             self.copy(&part.needs).await?;
             next.extend(part.parts.iter().cloned());
-            let record = ManifestRecord::new(part, bytes.len(), clock::unix_millis() / 1000);
+            let record = ManifestRecord::new(part, bytes.len(), clock::unix_millis().as_secs());
             if self.index.manifest(repository, digest.as_str()).is_none() {
                 self.admit_manifest(limits, (repository, None), &digest, &bytes)
                     .await?;

@@ -125,7 +125,7 @@ impl Images {
                 .or_default()
                 .push(image);
         }
-        let now = clock::unix_millis() / 1000;
+        let now = clock::unix_millis().as_secs();
         let state = self.index.store().state();
         for (name, repository) in repositories {
             // Copies of outside images expire by their own rule.

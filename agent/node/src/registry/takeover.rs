@@ -53,7 +53,7 @@ impl Images {
             .tags
             .iter()
             .filter(|tag| !known.tags.contains_key(*tag));
-        let now = clock::unix_millis() / 1000;
+        let now = clock::unix_millis().as_secs();
         let tag = |tag: &String| (tag.clone(), TagRecord::new(image.digest.clone(), now));
         let tags = tags.map(tag).collect();
         let record = ManifestRecord::new(manifest, content.len(), now);

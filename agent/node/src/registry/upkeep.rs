@@ -8,7 +8,7 @@ use futures_util::future::BoxFuture;
 use swarmer_cluster::local_node::LocalNode;
 use swarmer_cluster::store::Watch;
 use swarmer_cluster::store::report::Report;
-use swarmer_core::model::list;
+use swarmer_core::model::{UnixMillis, list};
 use swarmer_plan::facts;
 use swarmer_plan::losses::{AfterRecovery, lost_images};
 use swarmer_plan::registry::Digest;
@@ -37,8 +37,7 @@ pub struct UpkeepLoop {
     /// Content that was not written, requested or referenced for this long does not belong to a running push.
     grace: Duration,
     cleaned: Instant,
-    /// In Unix milliseconds.
-    missing_since: Option<u64>,
+    missing_since: Option<UnixMillis>,
     /// The version of the records and the number of losses, when this server last had all content.
     complete_at: Option<((usize, u64), u64)>,
 }

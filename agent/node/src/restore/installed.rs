@@ -7,7 +7,7 @@ use std::path::Path;
 use serde::{Deserialize, Serialize};
 use swarmer_api::credentials::{CREDENTIALS, RESTORING};
 use swarmer_core::config::Config;
-use swarmer_core::model::{NodeId, Role};
+use swarmer_core::model::{NodeId, Role, UnixMillis};
 use swarmer_core::state::Record;
 use swarmer_plan::restore::StoppedService;
 use swarmer_plan::swarm::Availability;
@@ -21,12 +21,12 @@ const FILE: &str = "restore.json";
 /// The file is encoded like a record of the state, with its format version.
 const FORMAT: Record<Installed> = Record::new(FILE);
 
-/// What remains to be done and to be reported. It contains the new tokens. Times are Unix milliseconds.
+/// What remains to be done and to be reported. It contains the new tokens.
 #[derive(Serialize, Deserialize)]
 pub struct Installed {
     /// `STACK:DC`.
     pub cluster: String,
-    pub backup_time: u64,
+    pub backup_time: UnixMillis,
     /// This node's name.
     pub node: String,
     pub rpc: SocketAddr,
@@ -50,7 +50,7 @@ pub struct Installed {
 #[derive(Serialize, Deserialize)]
 pub struct AwaitedVolume {
     pub lost_node: NodeId,
-    pub backup_time: u64,
+    pub backup_time: UnixMillis,
 }
 
 impl Installed {

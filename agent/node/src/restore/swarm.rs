@@ -12,6 +12,7 @@ use std::net::SocketAddr;
 use std::path::Path;
 use std::time::Duration;
 
+use swarmer_core::model::UnixMillis;
 use swarmer_plan::network::firewall::NEW_KEYS_TABLE;
 use swarmer_plan::restore::{
     StoppedService, could_start, is_at_rest, new_keys, prepare_service, rehearsal,
@@ -115,11 +116,11 @@ impl SwarmRecovery<'_> {
         Ok(own)
     }
 
-    /// Returns the stopped services, and their IDs. The Swarm's recovery has `begun` at this Unix millisecond.
+    /// Returns the stopped services, and their IDs. The Swarm's recovery has `begun` at this time.
     async fn stop_services(
         &self,
         engine: &LocalEngine,
-        begun: u64,
+        begun: UnixMillis,
     ) -> Result<(Vec<StoppedService>, BTreeSet<String>)> {
         let mut stopped = Vec::new();
         let mut ids = BTreeSet::new();

@@ -85,7 +85,7 @@ pub(super) async fn record(
             series: Vec::new(),
         });
         let was_killed = found.iter().any(|crash| crash.exit_code == KILLED);
-        let recorded_until = crashes.series.last().map_or(0, |series| series.last);
+        let recorded_until = crashes.series.last().map_or_default(|series| series.last);
         let unhealthy = found.iter().filter(|crash| is_unhealthy(&crash.error));
         let unhealthy = unhealthy.max_by_key(|crash| crash.time).cloned();
         let begun = crashes.add(found);

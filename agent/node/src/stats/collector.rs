@@ -44,7 +44,7 @@ impl Collector {
                 prefix,
             } = query;
             let mut frames = Vec::new();
-            for mut frame in rings.read(range, from, clock::unix_millis() / 1000) {
+            for mut frame in rings.read(range, from, clock::unix_millis().as_secs()) {
                 frame.retain_services(|name| {
                     prefix
                         .as_ref()

@@ -149,7 +149,8 @@ impl Sampler {
             let directories = self.directories.clone();
             let mut counters = std::mem::take(&mut previous);
             let requests = requests(&self.proxy);
-            let start = clock::unix_millis().saturating_sub(INTERVAL_MILLIS / 2) / 1000;
+            let start =
+                (clock::unix_millis() - Duration::from_millis(INTERVAL_MILLIS / 2)).as_secs();
             let sample = move || {
                 let usage = counters
                     .measure(&tasks.unwrap_or_default(), &directories)
@@ -172,7 +173,7 @@ impl Sampler {
             self.find_docker_root().await;
             // The extra millisecond keeps the next round from running just before the end of its interval.
             Ok(Next::After(Duration::from_millis(
-                INTERVAL_MILLIS + 1 - clock::unix_millis() % INTERVAL_MILLIS,
+                INTERVAL_MILLIS + 1 - clock::unix_millis().0 % INTERVAL_MILLIS,
             )))
         };
         Looper::new("samples", longest_pause, &shutdown)

@@ -152,7 +152,7 @@ fn read_certificate(root: &Path) -> Option<String> {
     fs::read_to_string(root.join(SWARM_DIR).join("certificates/swarm-node.crt")).ok()
 }
 fn unix_time() -> Duration {
-    Duration::from_millis(clock::unix_millis())
+    Duration::from_millis(clock::unix_millis().0)
 }
 
 /// Moves the engine's Swarm state out of its way.

@@ -5,6 +5,7 @@
 use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
+use swarmer_core::model::UnixMillis;
 use swarmer_plan::volumes::{Backup, Slice};
 
 use super::record::Environment;
@@ -136,11 +137,11 @@ pub(super) enum ResticCommand {
     /// Opens the repository, which may not exist yet if `first` is set. Returns whether disk space is low.
     Open { first: bool },
     /// Backs up the mirror with this time, and returns the snapshot's ID.
-    Backup(u64),
+    Backup(UnixMillis),
     /// Forgets the snapshots taken `since` that time, except these. Older snapshots were never recorded.
     Keep {
         snapshots: Vec<String>,
-        since: u64,
+        since: UnixMillis,
         prune: bool,
     },
     /// From then on this stream sends the snapshot, not the volume's directory.
@@ -148,7 +149,7 @@ pub(super) enum ResticCommand {
     /// Removes the locks that interrupted jobs on these hosts have left. Answer: [`Unlocked`].
     Unlock(BTreeSet<String>),
     /// Like `Backup`. With `full`, all files are read again. Answer: [`Stored`].
-    Store { time: u64, full: bool },
+    Store { time: UnixMillis, full: bool },
     /// Checks the repository's structure, and reads this slice of its data. Answer: the [`Damage`], if any.
     Check(Option<Slice>),
     /// Removes damaged packs, and rebuilds the index.

@@ -3,10 +3,9 @@
 
 use swarmer_core::model::SlowServers;
 use swarmer_plan::access::previews;
-use swarmer_plan::deploys::{variable_history, variables};
+use swarmer_plan::deploys::variable_history;
 use swarmer_plan::problem_code::ProblemCode;
 use swarmer_plan::proxy::zone;
-use swarmer_plan::risks;
 use swarmer_plan::spec::{labels, stopped};
 use swarmer_plan::volumes::COPIED_VOLUMES;
 use swarmer_plan::{daemon_json, facts, volumes};

@@ -2,7 +2,7 @@
 //! to older formats are further samples for the tests of the earlier releases.
 
 use swarmer_api::responses::PackageStatus;
-use swarmer_core::model::{NewEvent, Subject, event_code};
+use swarmer_core::model::{NewEvent, Subject, UnixMillis, event_code};
 use swarmer_core::proxy::site::UI_SITE;
 use swarmer_plan::alerts::host_events::{Boot, HOST_BOOT};
 use swarmer_plan::problem_code::ProblemCode;
@@ -40,7 +40,7 @@ fn released_event_formats_are_unchanged() {
     ];
     is_unchanged("event codes of 0.8.0", codes);
     let event = NewEvent::new(Subject::Cluster, String::new(), "a".to_owned());
-    let event = event.with_code(event_code::FAILURE_BEGAN, Some(1));
+    let event = event.with_code(event_code::FAILURE_BEGAN, Some(UnixMillis(1)));
     is_unchanged("evidence of an event with a code", event.seen);
 }
 

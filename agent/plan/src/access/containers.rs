@@ -4,10 +4,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
+use std::time::Duration;
 
 use jiff::Timestamp;
 use serde_json::json;
 use swarmer_core::config::ContainerAccess;
+use swarmer_core::model::UnixMillis;
 
 use crate::spec::container::Container;
 use crate::spec::labels::{API_LABEL, IMAGE_LABEL};
@@ -16,8 +18,8 @@ use crate::spec::swarm::SwarmService;
 use crate::spec::views::find_service;
 use crate::spec::{Service, Spec};
 
-/// After this many milliseconds, the leader's record and the registrator have the label of a new service.
-const RECORD_LAG: u64 = 10_000;
+/// After this time, the leader's record and the registrator have the label of a new service.
+const RECORD_LAG: Duration = Duration::from_secs(10);
 const CATALOG: &str = "catalog";
 
 /// `None`: the value is invalid. YAML 1.1 turns an unquoted `off` into `false`.
@@ -108,8 +110,7 @@ pub struct LabelLookup {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Client {
     container: String,
-    /// In Unix milliseconds.
-    started: u64,
+    started: UnixMillis,
     /// The ID of its service, if it is a task.
     service: Option<String>,
     /// The service's label, which may be outdated.
@@ -137,7 +138,7 @@ impl ContainerAddresses {
             let started: Timestamp = container.started.parse().unwrap_or_default();
             let client = Client {
                 container: container.id.clone(),
-                started: u64::try_from(started.as_millisecond()).unwrap_or(0),
+                started: UnixMillis(started.as_millisecond().try_into().unwrap_or(0)),
                 service: service.map(str::to_owned),
                 label: service.and_then(|id| labels.get(id)).cloned(),
             };
@@ -164,7 +165,7 @@ impl ContainerAddresses {
         address: IpAddr,
         default: ContainerAccess,
         lookup: Option<&LabelLookup>,
-        now: u64,
+        now: UnixMillis,
     ) -> Option<ContainerAccess> {
         let labels = lookup.map_or(&self.labels, |lookup| &lookup.labels);
         let is_current = lookup.is_some_and(|lookup| lookup.is_current);
@@ -265,7 +266,8 @@ mod tests {
             ("s=full", "", Read, Read, Some(Read)),
         ] {
             let lookup = lookup(current, true);
-            let access = |address| node(known).access(address, default, Some(&lookup), 0);
+            let access =
+                |address| node(known).access(address, default, Some(&lookup), UnixMillis::ZERO);
             let found = (access(TASK), access([172, 18, 0, 9].into()));
             assert_eq!(found, (Some(own), unknown), "{known} and {current}");
         }
@@ -283,7 +285,10 @@ mod tests {
         ] {
             let lookup = recorded.map(|text| lookup(text, false));
             let access = |age| node(known).access(TASK, Read, lookup.as_ref(), age);
-            let found = (access(0), access(RECORD_LAG));
+            let found = (
+                access(UnixMillis::ZERO),
+                access(UnixMillis::ZERO + RECORD_LAG),
+            );
             assert_eq!(found, (young, Some(old)), "{known} and {recorded:?}");
         }
     }

@@ -1,7 +1,7 @@
 //! When server, worker and operator tokens were created, when they expire, and which of them are derived from another.
 
 use serde::{Deserialize, Serialize};
-use swarmer_core::model::{Change, Role, TokenId};
+use swarmer_core::model::{Change, Role, TokenId, UnixMillis};
 use swarmer_core::state::{Record, State};
 
 use super::TokenRefusal;
@@ -12,14 +12,13 @@ pub const TOKEN_DATES: Record<TokenDate> = Record::new("access/token-dates/");
 
 #[derive(Serialize, Deserialize)]
 pub struct TokenDate {
-    /// In Unix milliseconds.
-    pub created: u64,
+    pub created: UnixMillis,
     /// Only an operator token can expire.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub expires: Option<u64>,
+    pub expires: Option<UnixMillis>,
 }
 
-pub fn expires_at(state: &State, id: TokenId) -> Option<u64> {
+pub fn expires_at(state: &State, id: TokenId) -> Option<UnixMillis> {
     state
         .find(TOKEN_DATES.named(&id.to_string()))
         .ok()??
@@ -27,7 +26,7 @@ pub fn expires_at(state: &State, id: TokenId) -> Option<u64> {
 }
 
 /// Why the token no longer grants anything at `now`.
-pub fn ended(state: &State, id: TokenId, now: u64) -> Option<TokenRefusal> {
+pub fn ended(state: &State, id: TokenId, now: UnixMillis) -> Option<TokenRefusal> {
     if state.is_revoked(id) {
         return Some(TokenRefusal::Revoked);
     }
@@ -44,7 +43,7 @@ pub fn browser_logins(state: &State) -> impl Iterator<Item = (TokenId, TokenDate
 }
 
 /// The date of a token from an earlier version is known only while its event is kept.
-pub fn created_at(state: &State, id: TokenId) -> Option<u64> {
+pub fn created_at(state: &State, id: TokenId) -> Option<UnixMillis> {
     let recorded = state.find(TOKEN_DATES.named(&id.to_string())).ok()?;
     let event = || {
         state

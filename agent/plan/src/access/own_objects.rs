@@ -96,7 +96,7 @@ impl OwnObjects {
 #[cfg(test)]
 mod tests {
     use serde_json::json;
-    use swarmer_core::model::Author;
+    use swarmer_core::model::{Author, UnixMillis};
 
     use super::*;
     use crate::spec::labels::STACK_LABEL;
@@ -140,7 +140,7 @@ mod tests {
         ] {
             let event = Event {
                 index: 1,
-                time: 1,
+                time: UnixMillis(1),
                 subject,
                 change: change.clone(),
                 by: Author::Leader,

@@ -1,6 +1,7 @@
 //! Previews: the stacks that a deployer token for a pattern such as `shop-pr-*` has created (safety.md, T15).
 
 use serde::{Deserialize, Serialize};
+use swarmer_core::model::UnixMillis;
 use swarmer_core::model::grant::Grant;
 use swarmer_core::state::{Record, State};
 
@@ -46,17 +47,17 @@ pub fn sees_stack(state: &State, grant: &Grant, stack: Option<&str>) -> bool {
 
 pub const REMOVED_PREVIEWS: Record<RemovedPreviews> = Record::new("removed-previews");
 
-/// When the last previews were removed, in Unix milliseconds. A purge leaves no other record, and a `swarmer up` that
+/// When the last previews were removed. A purge leaves no other record, and a `swarmer up` that
 /// was still building would create the preview again.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct RemovedPreviews {
     /// The newest is last.
-    removals: Vec<(String, u64)>,
+    removals: Vec<(String, UnixMillis)>,
 }
 
 impl RemovedPreviews {
-    pub fn add(&mut self, stack: &str, now: u64) {
+    pub fn add(&mut self, stack: &str, now: UnixMillis) {
         self.removals.retain(|(name, _)| name != stack);
         self.removals.push((stack.to_owned(), now));
         if self.removals.len() > MAX_PREVIEWS {
@@ -69,7 +70,7 @@ impl RemovedPreviews {
     }
 
     /// A time in the future comes from a wrong clock, and must not block deploys.
-    pub fn was_removed_since(&self, stack: &str, started: u64, now: u64) -> bool {
+    pub fn was_removed_since(&self, stack: &str, started: UnixMillis, now: UnixMillis) -> bool {
         let mut removals = self.removals.iter();
         removals.any(|(name, time)| name == stack && started < *time && *time <= now)
     }

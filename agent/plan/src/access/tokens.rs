@@ -1,21 +1,21 @@
 //! The stored restricted tokens, with their expiry and revocation.
 
 use serde::{Deserialize, Serialize};
-use swarmer_core::model::TokenId;
 use swarmer_core::model::grant::Grant;
+use swarmer_core::model::{TokenId, UnixMillis};
 use swarmer_core::state::{RESTRICTED_TOKEN_PREFIX, Record, State};
 
 /// One record per token, named after its ID.
 pub const RESTRICTED_TOKENS: Record<RestrictedTokenRow> = Record::new(RESTRICTED_TOKEN_PREFIX);
 const MAX_TOKENS: usize = 1000;
 
-/// Times are in Unix milliseconds.
+/// Times are.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RestrictedTokenRow {
     pub grant: Grant,
     pub description: String,
-    pub created: u64,
-    pub expires: Option<u64>,
+    pub created: UnixMillis,
+    pub expires: Option<UnixMillis>,
     pub revoked: bool,
     /// A one-way hash of the token's role and secret.
     pub verifier: String,
@@ -44,7 +44,7 @@ pub enum TokenRefusal {
 
 impl RestrictedTokenRow {
     /// What the token with this verifier grants at `now`. Only its holder learns why it has ended.
-    pub fn check(&self, verifier: &str, now: u64) -> Result<Grant, TokenRefusal> {
+    pub fn check(&self, verifier: &str, now: UnixMillis) -> Result<Grant, TokenRefusal> {
         // The comparison's duration can reveal only the hash, from which no token can be computed.
         if self.verifier != verifier {
             return Err(TokenRefusal::Unknown);
@@ -52,7 +52,7 @@ impl RestrictedTokenRow {
         self.ended(now).map_or_else(|| Ok(self.grant.clone()), Err)
     }
 
-    fn ended(&self, now: u64) -> Option<TokenRefusal> {
+    fn ended(&self, now: UnixMillis) -> Option<TokenRefusal> {
         if self.revoked {
             return Some(TokenRefusal::Revoked);
         }
@@ -67,7 +67,7 @@ pub fn restricted_token(state: &State, id: TokenId) -> Option<RestrictedTokenRow
 }
 
 /// Whether a token that can deploy is valid at `now`.
-pub fn has_deployer_token(state: &State, now: u64) -> bool {
+pub fn has_deployer_token(state: &State, now: UnixMillis) -> bool {
     let mut rows = restricted_tokens(state).into_iter().map(|(_, row)| row);
     rows.any(|row| row.grant.may_deploy() && row.ended(now).is_none())
 }
@@ -87,7 +87,7 @@ pub fn restricted_tokens(state: &State) -> Vec<(TokenId, RestrictedTokenRow)> {
 /// The oldest ended tokens, which must be deleted to make room for a new one. `all` has the oldest first.
 pub fn tokens_to_delete(
     all: &[(TokenId, RestrictedTokenRow)],
-    now: u64,
+    now: UnixMillis,
 ) -> Result<Vec<TokenId>, String> {
     let surplus = (all.len() + 1).saturating_sub(MAX_TOKENS);
     let ended = all.iter().filter(|(_, row)| row.ended(now).is_some());
@@ -111,8 +111,8 @@ mod tests {
         RestrictedTokenRow {
             grant: Grant::new(RestrictedRole::Deployer, &["shop"]).unwrap(),
             description: "CI".to_owned(),
-            created: 1,
-            expires,
+            created: UnixMillis(1),
+            expires: expires.map(UnixMillis),
             revoked,
             verifier: "right".to_owned(),
         }
@@ -134,7 +134,11 @@ mod tests {
             (row(None, false), "wrong", 0, Err(TokenRefusal::Unknown)),
             (row(None, true), "", 0, Err(TokenRefusal::Unknown)),
         ] {
-            assert_eq!(row.check(verifier, now), expected, "{row:?} at {now}");
+            assert_eq!(
+                row.check(verifier, UnixMillis(now)),
+                expected,
+                "{row:?} at {now}"
+            );
         }
     }
 
@@ -142,11 +146,11 @@ mod tests {
     fn only_ended_tokens_are_deleted_to_make_room() {
         let id = |number: usize| TokenId((number as u64).to_be_bytes());
         let mut all: Vec<_> = (0..MAX_TOKENS).map(|n| (id(n), row(None, false))).collect();
-        assert!(tokens_to_delete(&all, 20).is_err());
+        assert!(tokens_to_delete(&all, UnixMillis(20)).is_err());
         all[5].1 = row(Some(10), false);
         all[7].1 = row(None, true);
-        assert_eq!(tokens_to_delete(&all, 20), Ok(vec![id(5)]));
-        assert_eq!(tokens_to_delete(&all[1..], 20), Ok(Vec::new()));
+        assert_eq!(tokens_to_delete(&all, UnixMillis(20)), Ok(vec![id(5)]));
+        assert_eq!(tokens_to_delete(&all[1..], UnixMillis(20)), Ok(Vec::new()));
     }
 
     #[test]

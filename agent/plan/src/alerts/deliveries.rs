@@ -1,21 +1,23 @@
 //! The result of the last delivery to each target, and the finding about a target that keeps failing.
 
+use std::time::Duration;
+
 use serde::{Deserialize, Serialize};
-use swarmer_core::model::{Finding, FindingCode};
+use swarmer_core::model::{Finding, FindingCode, UnixMillis};
 
 /// The name under which the heartbeat's deliveries are recorded.
 pub const HEARTBEAT_NAME: &str = "heartbeat";
-/// A target whose deliveries have failed for this many milliseconds is a finding.
-const FAILS_AFTER: u64 = 60_000;
+/// A target whose deliveries have failed for this long is a finding.
+const FAILS_AFTER: Duration = Duration::from_mins(1);
 
-/// Times are in Unix milliseconds.
+/// Times are.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct DeliveryStatus {
     /// The number of undelivered messages. It is counted when the status is read.
     pub waiting: usize,
-    pub delivered: Option<u64>,
-    pub failing_since: Option<u64>,
+    pub delivered: Option<UnixMillis>,
+    pub failing_since: Option<UnixMillis>,
     pub error: Option<String>,
 }
 
@@ -25,7 +27,7 @@ pub(super) fn subject_of_target(name: &str) -> String {
 
 impl DeliveryStatus {
     /// The finding has no `since`, so that the report that contains it does not change every second.
-    pub(super) fn finding(&self, name: &str, now: u64) -> Option<Finding> {
+    pub(super) fn finding(&self, name: &str, now: UnixMillis) -> Option<Finding> {
         self.failing_since
             .filter(|since| now.abs_diff(*since) >= FAILS_AFTER)?;
         let finding = match name {

@@ -3,7 +3,7 @@
 
 use jiff::Timestamp;
 use serde_json::json;
-use swarmer_core::model::Severity;
+use swarmer_core::model::{Severity, UnixMillis};
 
 use super::message::truncate;
 use super::{Kind, Message};
@@ -98,8 +98,8 @@ fn text(message: &Message) -> String {
     text.trim_start().to_owned()
 }
 
-fn rfc_3339(unix_millis: u64) -> String {
-    let seconds = i64::try_from(unix_millis / 1000).unwrap_or_default();
+fn rfc_3339(unix_millis: UnixMillis) -> String {
+    let seconds = i64::try_from(unix_millis.as_secs()).unwrap_or_default();
     let time = Timestamp::from_second(seconds).unwrap_or(Timestamp::UNIX_EPOCH);
     time.to_string()
 }
@@ -200,7 +200,7 @@ mod tests {
             cost: text.to_owned(),
             next: "Run `swarmer logs shop_web`.".to_owned(),
             consequences: vec![text.to_owned(); 21],
-            ..Message::test("shop:prod", "s1", 1_800_000_000_999)
+            ..Message::test("shop:prod", "s1", UnixMillis(1_800_000_000_999))
         }
     }
 

@@ -2,22 +2,22 @@
 
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
+use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use swarmer_core::model::event_code::{FLOATING_IP_MOVED, HOST_BOOTED};
-use swarmer_core::model::{ClusterStatus, Fact, NewEvent, Subject, list};
+use swarmer_core::model::{ClusterStatus, Fact, NewEvent, Subject, UnixMillis, list};
 
 use crate::health::floating_ip::holders;
 
 /// Reported by a node whose agent has run in an earlier boot of its host.
 pub const HOST_BOOT: Fact<Boot> = Fact::json("host_boot");
-/// After a move, the reports of the old and the new holder overlap for less than this many milliseconds.
-const OVERLAP: u64 = 6000;
+/// After a move, the reports of the old and the new holder overlap for less than this.
+const OVERLAP: Duration = Duration::from_secs(6);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Boot {
-    /// In Unix milliseconds.
-    pub time: u64,
+    pub time: UnixMillis,
     /// The agent was stopped before the previous boot ended.
     pub was_shut_down: bool,
 }
@@ -27,11 +27,11 @@ pub struct Boot {
 #[serde(default)]
 pub(super) struct HostEvents {
     /// The time of each node's last boot.
-    boots: BTreeMap<String, u64>,
+    boots: BTreeMap<String, UnixMillis>,
     holders: BTreeMap<Ipv4Addr, Vec<String>>,
     /// Since when several servers have reported that they hold an address.
     #[serde(skip_serializing_if = "Option::is_none")]
-    held_twice: Option<u64>,
+    held_twice: Option<UnixMillis>,
 }
 
 impl HostEvents {

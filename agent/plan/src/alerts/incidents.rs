@@ -1,11 +1,12 @@
 //! The life of an incident: it is pending, then reported, then resolved, and finally forgotten.
 //!
-//! All times are Unix milliseconds. The record changes only when an incident does, not with every observation.
+//! The record changes only when an incident does, not with every observation.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
-use swarmer_core::model::{Finding, FindingCode, duration};
+use swarmer_core::model::{Finding, FindingCode, UnixMillis, duration};
 
 use super::deliveries::subject_of_target;
 use super::message::{Kind, Message, incident_id};
@@ -13,27 +14,27 @@ use super::observation::Observation;
 use super::problems::{AVAILABILITY, JOB, Key, Level, Problem, SERVICE, WORKERS};
 
 /// A problem is reported when it has lasted this long.
-const WAIT: u64 = 30_000;
+const WAIT: Duration = Duration::from_secs(30);
 /// A problem has ended when it has been absent this long. Shorter gaps, as in a crash loop, do not count.
-const RECOVERY: u64 = 15_000;
+const RECOVERY: Duration = Duration::from_secs(15);
 /// A problem that is too short to be reported is reported when it has begun this often, with gaps below
 /// [`PENDING_MEMORY`].
 const REPEATS: u32 = 5;
-const PENDING_MEMORY: u64 = 120_000;
+const PENDING_MEMORY: Duration = Duration::from_mins(2);
 /// A resolved problem that returns within this time is flapping.
-const RESOLVED_MEMORY: u64 = 30 * 60_000;
+const RESOLVED_MEMORY: Duration = Duration::from_mins(30);
 /// A flapping problem is resolved only when it has been absent this long.
-const FLAPPING_RECOVERY: u64 = 10 * 60_000;
+const FLAPPING_RECOVERY: Duration = Duration::from_mins(10);
 /// An outage that begins this long after its supposed cause gets a message of its own. The Swarm needs up to
 /// 40 seconds to give up the tasks of a dead node that was its leader.
-const CONSEQUENCE_WINDOW: u64 = 45_000;
+const CONSEQUENCE_WINDOW: Duration = Duration::from_secs(45);
 const MOST_INCIDENTS: usize = 1000;
 /// The timeline wakes nobody, so it records shorter problems, and the first few that return. Events are kept for
 /// long, so each further return doubles [`FLAPPING_RECOVERY`], up to about [`TIMELINE_MEMORY`].
-const TIMELINE_WAIT: u64 = 10_000;
+const TIMELINE_WAIT: Duration = Duration::from_secs(10);
 const TIMELINE_RETURNS: u32 = 3;
 const TIMELINE_DOUBLINGS: u32 = 5;
-const TIMELINE_MEMORY: u64 = 6 * 3_600_000;
+const TIMELINE_MEMORY: Duration = Duration::from_hours(6);
 
 /// Takes a message and the names of its targets.
 pub(super) type Sink<'s> = dyn FnMut(Message, BTreeSet<String>) + 's;
@@ -42,8 +43,8 @@ pub(super) type Sink<'s> = dyn FnMut(Message, BTreeSet<String>) + 's;
 #[serde(default)]
 pub(super) struct Incident {
     /// When the problem last began, and since when it has been absent.
-    began: u64,
-    cleared: Option<u64>,
+    began: UnixMillis,
+    cleared: Option<UnixMillis>,
     /// How often the problem has begun.
     episodes: u32,
     /// The problem was reported and resolved a short time ago.
@@ -61,7 +62,7 @@ pub(super) struct Incident {
 #[serde(default)]
 struct Report {
     id: String,
-    began: u64,
+    began: UnixMillis,
     #[serde(skip_serializing_if = "FindingCode::is_empty")]
     code: FindingCode,
     subject: String,
@@ -120,9 +121,7 @@ fn cover(incidents: &Incidents, key: &Key, problem: &Problem, seen: &Observation
     let is_late = |cause: &Key| {
         let both = incident(key).zip(incident(cause));
         key.level == Level::Outage
-            && both.is_some_and(|(own, cause)| {
-                own.began.saturating_sub(cause.began) > CONSEQUENCE_WINDOW
-            })
+            && both.is_some_and(|(own, cause)| own.began - cause.began > CONSEQUENCE_WINDOW)
     };
     let cause = problem.cause.clone().filter(|cause| !is_late(cause));
     let covers = key
@@ -199,7 +198,7 @@ impl Incident {
     }
 
     /// If the problem is flapping, how long it must be absent to count as resolved.
-    fn flapping_recovery(&self, seen: &Observation) -> Option<u64> {
+    fn flapping_recovery(&self, seen: &Observation) -> Option<Duration> {
         let doublings = if seen.is_for_timeline {
             self.resolutions
                 .and_then(|count| count.checked_sub(TIMELINE_RETURNS))
@@ -207,7 +206,7 @@ impl Incident {
             self.was_resolved.then_some(0)
         };
         let doublings = doublings.or((self.episodes >= REPEATS).then_some(0))?;
-        Some(FLAPPING_RECOVERY << doublings.min(TIMELINE_DOUBLINGS))
+        Some(FLAPPING_RECOVERY * 2u32.pow(doublings.min(TIMELINE_DOUBLINGS)))
     }
 
     fn is_due(&self, key: &Key, seen: &Observation) -> bool {
@@ -238,16 +237,17 @@ impl Incident {
         finding.severity = key.severity();
         // An outage's finding may count from an earlier, partial failure.
         let own = seen.now - self.began;
-        let is_older = |since: &u64| {
+        let is_older = |since: &Duration| {
             seen.is_for_timeline
                 && key.level == Level::Outage
                 && key.topic == SERVICE
                 && *since > own + TIMELINE_WAIT
         };
-        finding.since = finding
+        let since = finding
             .since
-            .filter(|since| !is_older(since))
-            .max(Some(own));
+            .map(Duration::from_millis)
+            .filter(|since| !is_older(since));
+        finding = finding.since(since.unwrap_or_default().max(own));
         if let Some(recovery) = self.flapping_recovery(seen) {
             let note = format!(
                 "The problem keeps returning, so it counts as resolved only after {} without it.",
@@ -274,8 +274,8 @@ impl Incident {
 }
 
 impl Report {
-    fn resolution(&self, key: &Key, cleared: u64, seen: &Observation) -> Message {
-        let lasted = duration::age(cleared.saturating_sub(self.began));
+    fn resolution(&self, key: &Key, cleared: UnixMillis, seen: &Observation) -> Message {
+        let lasted = duration::age(cleared - self.began);
         let mut evidence = format!("The problem lasted {lasted}.");
         if key.topic == AVAILABILITY
             && key.subject != WORKERS
@@ -291,7 +291,7 @@ impl Report {
             .map(|(_, problem)| format!("Now {}", problem.finding))
             .collect();
         let mut finding = Finding::fails(self.code.clone(), &self.subject, &self.problem)
-            .since(seen.now.saturating_sub(self.began))
+            .since(seen.now - self.began)
             .evidence(evidence);
         finding.severity = key.severity();
         Message::new(Kind::Resolved, &self.id, &seen.cluster, &finding, seen.now)

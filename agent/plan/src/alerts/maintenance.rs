@@ -2,6 +2,7 @@
 //! after which these problems are reported like any other.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use swarmer_core::model::{ClusterStatus, FindingSubject, MemberStatus};
 
@@ -11,8 +12,8 @@ use crate::stacks::stack_changes::Act;
 use crate::upgrade::rolling::{RollingUpgrade, UpgradeState};
 use crate::volumes::{VolumeJobKind, pinned};
 
-/// An upgrade whose command has not reported for this many milliseconds was interrupted.
-const INTERRUPTED_AFTER: u64 = 120_000;
+/// An upgrade whose command has not reported for this long was interrupted.
+const INTERRUPTED_AFTER: Duration = Duration::from_mins(2);
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct Maintenance {

@@ -1,7 +1,9 @@
 //! An alert message, independent of the target's format.
 
+use std::time::Duration;
+
 use serde::{Deserialize, Serialize};
-use swarmer_core::model::{Finding, FindingCode, Severity};
+use swarmer_core::model::{Finding, FindingCode, Severity, UnixMillis};
 
 /// The limits of a stored message: the bytes of each text, and the number of consequences.
 const LONGEST_TEXT: usize = 1000;
@@ -29,9 +31,9 @@ pub struct Message {
     pub severity: Severity,
     /// `STACK:DC`.
     pub cluster: String,
-    /// When the message was created, and when the problem began, in Unix milliseconds.
-    pub time: u64,
-    pub began: u64,
+    /// When the message was created, and when the problem began.
+    pub time: UnixMillis,
+    pub began: UnixMillis,
     /// The code of the finding. It is empty in messages that were stored before 0.4.0.
     #[serde(default, skip_serializing_if = "FindingCode::is_empty")]
     pub code: FindingCode,
@@ -49,7 +51,7 @@ impl Message {
         incident: &str,
         cluster: &str,
         finding: &Finding,
-        now: u64,
+        now: UnixMillis,
     ) -> Self {
         let suffix = match kind {
             Kind::Firing => "firing",
@@ -64,7 +66,7 @@ impl Message {
             severity: finding.severity,
             cluster: cluster.to_owned(),
             time: now,
-            began: now.saturating_sub(finding.since.unwrap_or_default()),
+            began: now - finding.since.map_or_default(Duration::from_millis),
             code: sentence(finding.code.as_str()).into(),
             subject: sentence(&finding.subject.to_string()),
             problem: sentence(&finding.problem),
@@ -76,7 +78,7 @@ impl Message {
     }
 
     /// The message that `server` sends for `swarmer alert test`. Its ID differs from those of the other servers.
-    pub fn test(cluster: &str, server: &str, now: u64) -> Self {
+    pub fn test(cluster: &str, server: &str, now: UnixMillis) -> Self {
         let finding = Finding::warns(FindingCode::Test, "this target", "receives the cluster's alerts")
             .evidence(format!("`swarmer alert test` sent this message from {server}. Each server sends one. No action is needed."));
         let incident = incident_id(cluster, &format!("test {server}"), now);
@@ -127,7 +129,7 @@ impl Message {
 }
 
 /// An ID that every server computes alike: the 64-bit FNV-1a hash of its arguments.
-pub(super) fn incident_id(cluster: &str, key: &str, number: u64) -> String {
+pub(super) fn incident_id(cluster: &str, key: &str, number: UnixMillis) -> String {
     let text = format!("{cluster}\n{key}\n{number}");
     let hash = text.bytes().fold(0xcbf2_9ce4_8422_2325_u64, |hash, byte| {
         (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3)

@@ -2,7 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use swarmer_core::model::{ClusterStatus, Finding, FindingCode, MemberStatus, is_alive};
+use swarmer_core::model::{
+    ClusterStatus, Finding, FindingCode, MemberStatus, UnixMillis, is_alive,
+};
 use swarmer_core::state::State;
 
 use super::maintenance::Maintenance;
@@ -21,14 +23,13 @@ pub(super) struct EndedDeploys {
     /// The number up to which all deploys have ended.
     pub(super) newest: u64,
     /// The failed deploys, by the time when they began.
-    pub(super) failed: Vec<(u64, Finding)>,
+    pub(super) failed: Vec<(UnixMillis, Finding)>,
 }
 
 #[derive(Clone, Debug)]
 pub struct Observation {
     pub(super) cluster: String,
-    /// In Unix milliseconds.
-    pub(super) now: u64,
+    pub(super) now: UnixMillis,
     /// Whether each target wants warnings.
     pub(super) targets: BTreeMap<String, bool>,
     pub(super) has_heartbeat: bool,
@@ -157,7 +158,7 @@ impl Observation {
                 Some(DeployResult::Failed | DeployResult::RolledBack) if !is_rollback => {
                     let reason = report.reason.unwrap_or_default();
                     let finding = Finding::fails(FindingCode::DeployFailed, format!("deploy {number} of stack {stack}"), "failed")
-                        .since(self.now.saturating_sub(deploy.begun))
+                        .since(self.now - deploy.begun)
                         .evidence(format!("It was started by {}. Reason: {reason}", deploy.by))
                         .cost(report.rollback.unwrap_or_default())
                         .next(format!(

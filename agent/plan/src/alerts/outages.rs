@@ -1,17 +1,18 @@
 //! Puts stored events into the order in which they have happened, and joins those of one outage.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use swarmer_core::model::event_code::{
     FAILURE_BEGAN, FAILURE_ENDED, HOST_BOOTED, SERVICE_FAILS_EVERYWHERE, SERVICE_FAILS_PARTLY,
     SERVICE_GONE, SERVICE_PASSES,
 };
-use swarmer_core::model::{Change, Event, EventSummary, Subject};
+use swarmer_core::model::{Change, Event, EventSummary, Subject, UnixMillis};
 
-/// The checks of a service and the status notice one failure within this many milliseconds of each other.
-const SAME_FAILURE: u64 = 15_000;
-/// The findings about a service's tasks and about its requests may begin this many milliseconds apart.
-const SAME_OUTAGE: u64 = 45_000;
+/// The checks of a service and the status notice one failure within this time of each other.
+const SAME_FAILURE: Duration = Duration::from_secs(15);
+/// The findings about a service's tasks and about its requests may begin this far apart.
+const SAME_OUTAGE: Duration = Duration::from_secs(45);
 
 /// `events` are in the order of their indexes. The result has the oldest first.
 pub fn in_order(events: &[&Event]) -> Vec<EventSummary> {
@@ -99,20 +100,13 @@ fn join_failures(all: &mut [EventSummary]) {
 
 /// Makes the events about a service's checks a part of the failure that the status has had at that time.
 fn join_checks(all: &mut [EventSummary]) {
-    let mut failures: BTreeMap<String, Vec<(u64, u64, u64)>> = BTreeMap::new();
+    let mut failures: BTreeMap<String, Vec<(UnixMillis, UnixMillis, u64)>> = BTreeMap::new();
     for failure in all
         .iter()
         .filter(|event| is_service_failure(event) && event.part_of.is_none())
     {
-        let until = failure
-            .ended
-            .unwrap_or(u64::MAX)
-            .saturating_add(SAME_FAILURE);
-        let period = (
-            failure.time.saturating_sub(SAME_FAILURE),
-            until,
-            failure.index,
-        );
+        let until = failure.ended.unwrap_or(UnixMillis::MAX) + SAME_FAILURE;
+        let period = (failure.time - SAME_FAILURE, until, failure.index);
         failures
             .entry(failure.subject.clone())
             .or_default()
@@ -152,28 +146,43 @@ mod tests {
         let stored = [
             (100, node(), Change::Silent, None),
             (105, web(), reported(SERVICE_FAILS_EVERYWHERE, None), None),
-            (112, web(), reported(FAILURE_BEGAN, Some(99_000)), None),
+            (
+                112,
+                web(),
+                reported(FAILURE_BEGAN, Some(UnixMillis(99_000))),
+                None,
+            ),
             // The service's requests fail as well, and for longer.
-            (120, web(), reported(FAILURE_BEGAN, Some(108_000)), None),
+            (
+                120,
+                web(),
+                reported(FAILURE_BEGAN, Some(UnixMillis(108_000))),
+                None,
+            ),
             (130, node(), Change::Failed, None),
             (140, node(), Change::Returned { restarted: true }, None),
-            (143, node(), reported(HOST_BOOTED, Some(135_000)), None),
+            (
+                143,
+                node(),
+                reported(HOST_BOOTED, Some(UnixMillis(135_000))),
+                None,
+            ),
             (
                 160,
                 web(),
-                reported(FAILURE_ENDED, Some(145_000)),
+                reported(FAILURE_ENDED, Some(UnixMillis(145_000))),
                 Some(112),
             ),
             (
                 170,
                 web(),
-                reported(FAILURE_ENDED, Some(150_000)),
+                reported(FAILURE_ENDED, Some(UnixMillis(150_000))),
                 Some(120),
             ),
         ];
         let stored = stored.map(|(index, subject, change, cause)| Event {
             index,
-            time: index * 1000,
+            time: UnixMillis(index * 1000),
             subject,
             change,
             by: Author::Leader,
@@ -181,7 +190,13 @@ mod tests {
         });
         let all = in_order(&stored.each_ref());
         let entries = all.iter().filter(|event| event.part_of.is_none());
-        let entries = entries.map(|event| (event.code.as_str(), event.time, event.ended));
+        let entries = entries.map(|event| {
+            (
+                event.code.as_str(),
+                event.time.0,
+                event.ended.map(|time| time.0),
+            )
+        });
         assert_eq!(
             Vec::from_iter(entries),
             [

@@ -116,7 +116,7 @@ impl Outbox {
         titles.push(message.headline());
         titles.drain(..titles.len().saturating_sub(MOST_CONSEQUENCES));
         let finding = Finding::fails(FindingCode::AlertsMissed, "this target", "has missed alerts")
-            .since(message.time.saturating_sub(began))
+            .since(message.time - began)
             .evidence(format!(
                 "Too many alerts were waiting, so this message replaces the oldest {count}. The newest of those are:"
             ))

@@ -5,7 +5,9 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
-use swarmer_core::model::{ClusterStatus, Finding, FindingCode, FindingSubject, duration};
+use swarmer_core::model::{
+    ClusterStatus, Finding, FindingCode, FindingSubject, UnixMillis, duration,
+};
 use swarmer_core::state::State;
 use swarmer_core::state::epoch::epoch_of;
 
@@ -22,7 +24,7 @@ pub struct QuorumLoss {
     /// The targets that have accepted the message.
     pub delivered: BTreeSet<String>,
     /// When the previous loss ended.
-    previous: u64,
+    previous: UnixMillis,
 }
 
 impl QuorumLoss {
@@ -37,7 +39,7 @@ impl QuorumLoss {
         let key = format!("quorum/{}/{servers}", epoch_of(state));
         let id = incident_id(cluster_id, &key, alerts.quorum_restored);
         let mut alert = Finding::fails(FindingCode::QuorumLost, FindingSubject::Cluster, "has lost its quorum")
-            .since(duration::millis(lasted))
+            .since(lasted)
             .evidence(explain_no_leader(status).unwrap_or_else(|| format!(
                 "Server {0} has no leader. Either most servers are down, or {0} is cut off from them.",
                 status.node
@@ -54,15 +56,17 @@ impl QuorumLoss {
 
     /// Adds the resolution to the outbox, unless another server has done so. A target that has not accepted the
     /// alert gets it first.
-    pub fn resolve(&self, alerts: &mut Alerts, targets: &BTreeSet<String>, now: u64) {
+    pub fn resolve(&self, alerts: &mut Alerts, targets: &BTreeSet<String>, now: UnixMillis) {
         let firing = &self.message;
         if alerts.quorum_restored != self.previous && alerts.quorum_restored >= firing.began {
             return;
         }
-        alerts.quorum_restored = now.max(firing.began).max(alerts.quorum_restored + 1);
+        alerts.quorum_restored = now
+            .max(firing.began)
+            .max(alerts.quorum_restored + Duration::from_millis(1));
         let missed = targets.difference(&self.delivered).cloned();
         alerts.outbox.push(firing.clone(), missed.collect());
-        let lasted = now.saturating_sub(firing.began);
+        let lasted = now - firing.began;
         let evidence = format!(
             "The cluster has a leader again, after {}.",
             duration::age(lasted)

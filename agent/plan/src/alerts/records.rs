@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
-use swarmer_core::model::Finding;
+use swarmer_core::model::{Finding, UnixMillis};
 use swarmer_core::state::{Record, State};
 
 use super::deliveries::{DeliveryStatus, HEARTBEAT_NAME};
@@ -22,8 +22,8 @@ pub struct Alerts {
     deliveries: BTreeMap<String, DeliveryStatus>,
     /// For each stack, the newest deploy that needs no further message.
     pub deploys: BTreeMap<String, u64>,
-    /// When the last reported loss of the quorum ended, in Unix milliseconds.
-    pub(super) quorum_restored: u64,
+    /// When the last reported loss of the quorum ended.
+    pub(super) quorum_restored: UnixMillis,
 }
 
 impl Alerts {
@@ -63,7 +63,7 @@ impl Alerts {
     }
 
     /// Records that the target has accepted the message with this ID, or a heartbeat.
-    pub fn delivered(&mut self, target: &str, id: Option<&str>, now: u64) {
+    pub fn delivered(&mut self, target: &str, id: Option<&str>, now: UnixMillis) {
         if let Some(id) = id {
             self.outbox.remove(target, id);
         }
@@ -74,14 +74,14 @@ impl Alerts {
         self.deliveries.insert(target.to_owned(), status);
     }
 
-    pub fn failed(&mut self, target: &str, error: &str, now: u64) {
+    pub fn failed(&mut self, target: &str, error: &str, now: UnixMillis) {
         let status = self.deliveries.entry(target.to_owned()).or_default();
         status.failing_since.get_or_insert(now);
         status.error = Some(sentence(error));
     }
 
     /// The findings about the targets that keep failing.
-    pub fn findings(&self, now: u64) -> Vec<Finding> {
+    pub fn findings(&self, now: UnixMillis) -> Vec<Finding> {
         let all = self.deliveries.iter();
         all.filter_map(|(name, status)| status.finding(name, now))
             .collect()

@@ -1,6 +1,9 @@
 //! Seeded incidents, while leaders die at every step between deciding, storing, sending and recording.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use swarmer_core::model::UnixMillis;
 
 use super::test_cluster::TestCluster;
 use super::{ALERTS, Kind, Message};
@@ -41,7 +44,8 @@ impl Simulation {
         self.elected = self.second + 1 + self.below(4);
         self.informed = self.elected + self.below(3);
         let offset = self.below(1000);
-        self.cluster.status.time = self.cluster.status.time + offset - self.clock_offset;
+        self.cluster.status.time = self.cluster.status.time + Duration::from_millis(offset)
+            - Duration::from_millis(self.clock_offset);
         self.clock_offset = offset;
         true
     }
@@ -83,7 +87,9 @@ impl Simulation {
                 if self.leader_dies(3) {
                     return;
                 }
-                self.cluster.alerts.delivered(target, Some(&message.id), 0);
+                self.cluster
+                    .alerts
+                    .delivered(target, Some(&message.id), UnixMillis::ZERO);
             }
         }
     }
@@ -112,7 +118,7 @@ fn simulate(seed: u64) -> (u64, usize) {
     }
     for second in 0..INCIDENTS * SLOT + 500 {
         world.second = second;
-        world.cluster.status.time += 1000;
+        world.cluster.status.time += Duration::from_secs(1);
         let down = incidents.iter().filter(|(_, time)| time.contains(&second));
         let down: Vec<String> = down.map(|(name, _)| format!("{name}=0/1")).collect();
         if second >= world.elected && second % 2 == 0 {

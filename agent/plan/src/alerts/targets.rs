@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
+use swarmer_core::model::UnixMillis;
 use swarmer_core::state::Record;
 
 use super::HEARTBEAT_NAME;
@@ -18,8 +19,8 @@ const MAX_NAME: usize = 32;
 pub struct Targets {
     pub targets: BTreeMap<String, Target>,
     pub heartbeat: Option<Target>,
-    /// The end of the mute in Unix milliseconds, or 0.
-    pub muted_until: u64,
+    /// The end of the mute, or 0.
+    pub muted_until: UnixMillis,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -29,8 +30,8 @@ pub struct Target {
     pub host: String,
     /// Whether the target also receives warnings.
     pub warnings: bool,
-    /// When the URL was stored, in Unix milliseconds.
-    pub added: u64,
+    /// When the URL was stored.
+    pub added: UnixMillis,
     /// The URL, encrypted with the cluster's data key, in base64.
     pub encrypted_url: String,
 }
@@ -153,7 +154,7 @@ mod tests {
             format: Format::Webhook,
             host: "example.com:443".to_owned(),
             warnings: replace,
-            added: u64::from(replace),
+            added: UnixMillis(u64::from(replace)),
             encrypted_url: url.to_owned(),
         };
         all.add(name, target, replace, |old| old.encrypted_url == url)
@@ -165,7 +166,7 @@ mod tests {
         add(&mut all, "ops", "a", false).unwrap();
         add(&mut all, "ops", "a", true).unwrap();
         let ops = all.get("ops").unwrap();
-        assert_eq!((ops.warnings, ops.added), (true, 0));
+        assert_eq!((ops.warnings, ops.added.0), (true, 0));
         let refused = add(&mut all, "ops", "b", false);
         assert_eq!(refused, Err(TargetError::Exists("ops".to_owned())));
         add(&mut all, "ops", "b", true).unwrap();

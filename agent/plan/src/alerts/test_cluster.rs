@@ -1,8 +1,10 @@
 //! A cluster for the tests of alerts. Its findings come from the real rules, so that a reworded finding is noticed.
 
+use std::time::Duration;
+
 use swarmer_core::model::{
     BootId, ClusterStatus, ClusterTime, Command, Fact, KeyFingerprint, LeaseEvent, Member,
-    MemberStatus, MemberSummary, Name, NodeId, Op, Ports, Role,
+    MemberStatus, MemberSummary, Name, NodeId, Op, Ports, Role, UnixMillis,
 };
 use swarmer_core::state::{State, test_harness};
 
@@ -55,10 +57,10 @@ impl TestCluster {
             leader: Some("s1".to_owned()),
             voters: ["s1", "s2", "s3"].map(str::to_owned).into(),
             members: members.collect(),
-            time: START,
+            time: UnixMillis(START),
             ..ClusterStatus::default()
         };
-        status.swarm.copy = Some(("copy".to_owned(), START));
+        status.swarm.copy = Some(("copy".to_owned(), UnixMillis(START)));
         Self {
             status,
             alerts: Alerts::default(),
@@ -111,7 +113,7 @@ impl TestCluster {
         for _ in 0..seconds {
             let seen = self.observation();
             self.alerts.observe(&seen);
-            self.status.time += 1000;
+            self.status.time += Duration::from_secs(1);
         }
         self.receive("ops")
     }

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use serde_json::json;
-use swarmer_core::model::{Command, FailingInstance, FailingService, NodeId, Op};
+use swarmer_core::model::{Command, FailingInstance, FailingService, NodeId, Op, UnixMillis};
 use swarmer_core::state::State;
 
 use super::outbox::MOST_MESSAGES;
@@ -203,7 +203,7 @@ fn warnings_are_optional_but_failed_backups_and_renewals_are_not() {
     let mut cluster = TestCluster::new();
     cluster.targets.push(("all", true));
     let failure = Failure {
-        time: START,
+        time: UnixMillis(START),
         why: "the disk is full".to_owned(),
     };
     let volume = Summary {
@@ -265,7 +265,7 @@ fn a_clock_that_is_set_back_does_not_delay_an_alert_for_long() {
     let mut cluster = TestCluster::new();
     cluster.lacks("web=0/2");
     cluster.run(10);
-    cluster.status.time -= 3_600_000;
+    cluster.status.time.0 -= 3_600_000;
     assert_eq!(cluster.run(31), [WEB_DOWN]);
 }
 
@@ -313,9 +313,9 @@ fn a_failing_target_is_a_finding_that_the_other_targets_receive() {
     cluster.targets.push(("chat", false));
     cluster
         .alerts
-        .failed("chat", "503 Service Unavailable", START);
-    assert_eq!(cluster.alerts.findings(START + 59_000), []);
-    let findings = cluster.alerts.findings(START + 60_000);
+        .failed("chat", "503 Service Unavailable", UnixMillis(START));
+    assert_eq!(cluster.alerts.findings(UnixMillis(START + 59_000)), []);
+    let findings = cluster.alerts.findings(UnixMillis(START + 60_000));
     assert!(findings[0].apart);
     cluster.report("s1", facts::ALERT_FINDINGS, &json!(findings).to_string());
     assert_eq!(
@@ -323,8 +323,8 @@ fn a_failing_target_is_a_finding_that_the_other_targets_receive() {
         ["alert target chat does not accept messages"]
     );
     assert_eq!(waiting(&cluster, "chat"), []);
-    cluster.alerts.delivered("chat", None, START);
-    assert_eq!(cluster.alerts.findings(START + 60_000), []);
+    cluster.alerts.delivered("chat", None, UnixMillis(START));
+    assert_eq!(cluster.alerts.findings(UnixMillis(START + 60_000)), []);
 }
 
 #[test]
@@ -388,7 +388,7 @@ fn a_deploy_is_quiet_while_it_runs_and_is_sent_once_if_it_fails() {
         format: Format::Webhook,
         host: String::new(),
         warnings: false,
-        added: START,
+        added: UnixMillis(START),
         encrypted_url: String::new(),
     };
     let targets = Targets {
@@ -402,7 +402,7 @@ fn a_deploy_is_quiet_while_it_runs_and_is_sent_once_if_it_fails() {
         for _ in 0..seconds {
             let seen = Observation::new(state, &cluster.status, &targets, &cluster.alerts.deploys);
             cluster.alerts.observe(&seen);
-            cluster.status.time += 1000;
+            cluster.status.time += Duration::from_secs(1);
         }
         cluster.receive("ops")
     };
@@ -419,7 +419,7 @@ fn a2_all_servers_report_a_lost_quorum_with_one_id_and_it_is_resolved_once() {
     cluster.observation();
     let loss = |cluster: &mut TestCluster, node: &str| {
         node.clone_into(&mut cluster.status.node);
-        cluster.status.time += 1000;
+        cluster.status.time += Duration::from_secs(1);
         QuorumLoss::new(
             &State::default(),
             &cluster.alerts,
@@ -428,7 +428,7 @@ fn a2_all_servers_report_a_lost_quorum_with_one_id_and_it_is_resolved_once() {
         )
     };
     let mut first = loss(&mut cluster, "s1");
-    cluster.alerts.delivered("ops", None, START);
+    cluster.alerts.delivered("ops", None, UnixMillis(START));
     let second = loss(&mut cluster, "s2");
     assert_eq!(first.message.id, second.message.id);
     assert!(first.message.next.contains("swarmer recover"));
@@ -440,7 +440,7 @@ fn a2_all_servers_report_a_lost_quorum_with_one_id_and_it_is_resolved_once() {
     first.delivered.insert("ops".to_owned());
     let targets: BTreeSet<String> = ["ops", "down"].map(str::to_owned).into();
     for loss in [&first, &second, &first] {
-        loss.resolve(&mut cluster.alerts, &targets, START + 60_000);
+        loss.resolve(&mut cluster.alerts, &targets, UnixMillis(START + 60_000));
     }
     let kinds = |target| {
         waiting(&cluster, target)

@@ -4,12 +4,13 @@
 //! upgrades.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use swarmer_core::model::event_code::{FAILURE_BEGAN, FAILURE_ENDED};
 use swarmer_core::model::{
     Change, ClusterStatus, Event, Finding, FindingCode, FindingSubject, NewEvent, Severity,
-    Subject, duration,
+    Subject, UnixMillis, duration,
 };
 use swarmer_core::state::{Record, State};
 
@@ -27,12 +28,12 @@ pub const TIMELINE: Record<Timeline> = Record::new("alerts/timeline");
 /// The code of a failure's event, and how its sentence begins.
 const BEGAN: (&str, &str) = (FAILURE_BEGAN, "failure began: ");
 const ENDED: (&str, &str) = (FAILURE_ENDED, "failure ended: ");
-/// A time without a leader is recorded if it has lasted this many milliseconds.
-pub const LEADERLESS_WAIT: u64 = 10_000;
+/// A time without a leader is recorded if it has lasted this long.
+pub const LEADERLESS_WAIT: Duration = Duration::from_secs(10);
 /// A server notices a new leader within this time.
-const LEADER_NOTICED: u64 = 5000;
+const LEADER_NOTICED: Duration = Duration::from_secs(5);
 /// If the leader is lost again within this time, the losses are recorded as one when it has stayed for as long.
-const LEADER_SETTLED: u64 = 30 * 60_000;
+const LEADER_SETTLED: Duration = Duration::from_mins(30);
 const SINGLE_LOSSES: u32 = 3;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -42,17 +43,17 @@ pub struct Timeline {
     /// The events that are due. They are stored with their incidents first, so that a new leader loses none.
     pub due: Vec<NewEvent>,
     /// When the last recorded time without a leader ended, and how many followed each other closely until then.
-    leader_returned: u64,
+    leader_returned: UnixMillis,
     leader_losses: u32,
     #[serde(skip_serializing_if = "HostEvents::is_empty")]
     hosts: HostEvents,
 }
 
-/// A time in which one server had no leader, in Unix milliseconds. It keeps this on its disk until it can be recorded.
+/// A time in which one server had no leader. It keeps this on its disk until it can be recorded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Leaderless {
-    pub began: u64,
-    pub ended: Option<u64>,
+    pub began: UnixMillis,
+    pub ended: Option<UnixMillis>,
     /// How often the leader was lost in this time.
     pub losses: u32,
 }
@@ -108,7 +109,7 @@ impl Timeline {
     }
 
     /// Whether it is too early to record the time, because the leader keeps getting lost.
-    pub fn postpones(&self, time: &Leaderless, now: u64) -> bool {
+    pub fn postpones(&self, time: &Leaderless, now: UnixMillis) -> bool {
         self.leader_losses >= SINGLE_LOSSES
             && time.began < self.leader_returned + LEADER_SETTLED
             && time.ended.is_none_or(|ended| now < ended + LEADER_SETTLED)
@@ -124,7 +125,7 @@ impl Timeline {
         }
         self.leader_losses += 1;
         self.leader_returned = ended;
-        let lasted = duration::age(ended.saturating_sub(time.began));
+        let lasted = duration::age(ended - time.began);
         let repeats = (time.losses > 1).then(|| format!(". It began {} times", time.losses));
         let evidence = format!("The problem lasted {lasted}{}", repeats.unwrap_or_default());
         let events = [(BEGAN, time.began, String::new()), (ENDED, ended, evidence)];
@@ -142,10 +143,7 @@ impl Leaderless {
         server: &str,
         events: impl DoubleEndedIterator<Item = &'e Event>,
     ) -> bool {
-        let until = self
-            .ended
-            .unwrap_or(u64::MAX)
-            .saturating_sub(LEADER_NOTICED);
+        let until = self.ended.unwrap_or(UnixMillis::MAX) - LEADER_NOTICED;
         let subject = Subject::Node(server.to_owned());
         let mut own = events.filter(|event| {
             event.subject == subject

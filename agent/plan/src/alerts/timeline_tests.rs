@@ -1,4 +1,6 @@
-use swarmer_core::model::{Author, Change, Event, Subject};
+use std::time::Duration;
+
+use swarmer_core::model::{Author, Change, Event, Subject, UnixMillis};
 
 use super::host_events::{Boot, HOST_BOOT};
 use super::test_cluster::{START, TestCluster};
@@ -12,14 +14,14 @@ fn run(cluster: &mut TestCluster, timeline: &mut Timeline, tasks: &str, seconds:
     cluster.status.findings = health::findings(&cluster.status);
     for _ in 0..seconds / 2 {
         timeline.observe(&cluster.status, ["deployed".to_owned()].into());
-        cluster.status.time += 2000;
+        cluster.status.time += Duration::from_secs(2);
     }
 }
 
 fn stored(time: u64, subject: Subject, change: Change) -> Event {
     Event {
         index: 7,
-        time,
+        time: UnixMillis(time),
         subject,
         change,
         by: Author::Leader,
@@ -47,8 +49,8 @@ fn a_failure_has_one_beginning_and_one_end_although_the_leader_changes() {
     };
     assert_eq!(began.subject, Subject::Service("web".into()));
     assert_eq!(began.what, "failure began: web has 0 of 2 tasks running");
-    assert_eq!(began.details().time, Some(START));
-    assert_eq!(ended.details().time, Some(START + 40_000));
+    assert_eq!(began.details().time, Some(START).map(UnixMillis));
+    assert_eq!(ended.details().time, Some(START + 40_000).map(UnixMillis));
     assert_eq!(ended.details().evidence, "The problem lasted 40 s");
 
     let what = began.what.clone();
@@ -79,8 +81,8 @@ fn a_failure_that_flaps_for_a_day_adds_few_events() {
 #[test]
 fn a_lost_quorum_is_recorded_once_and_not_for_a_server_that_was_cut_off() {
     let time = |began: u64| Leaderless {
-        began: START + began,
-        ended: Some(START + began + 60_000),
+        began: UnixMillis(START + began),
+        ended: Some(UnixMillis(START + began + 60_000)),
         losses: 1,
     };
     let mut timeline = Timeline::default();
@@ -88,11 +90,11 @@ fn a_lost_quorum_is_recorded_once_and_not_for_a_server_that_was_cut_off() {
     timeline.add_leaderless(&time(2000));
     assert_eq!(timeline.due.len(), 2);
     for began in [100_000, 200_000] {
-        assert!(!timeline.postpones(&time(began), START + began + 60_000));
+        assert!(!timeline.postpones(&time(began), UnixMillis(START + began + 60_000)));
         timeline.add_leaderless(&time(began));
     }
-    assert!(timeline.postpones(&time(300_000), START + 400_000));
-    assert!(!timeline.postpones(&time(300_000), START + 4_000_000));
+    assert!(timeline.postpones(&time(300_000), UnixMillis(START + 400_000)));
+    assert!(!timeline.postpones(&time(300_000), UnixMillis(START + 4_000_000)));
 
     for (after, expected) in [(3000, true), (59_000, false)] {
         let events = [stored(
@@ -110,7 +112,7 @@ fn a_boot_and_a_move_of_the_floating_address_are_recorded_once() {
     let mut status = TestCluster::new().status;
     let mut timeline = Timeline::default();
     let boot = Boot {
-        time: START,
+        time: UnixMillis(START),
         was_shut_down: false,
     };
     status.members[0]
@@ -130,7 +132,7 @@ fn a_boot_and_a_move_of_the_floating_address_are_recorded_once() {
                 .insert(FLOATING_IP.key.to_owned(), (FLOATING_IP.encode)(&report));
         }
         timeline.observe(&status, [].into());
-        status.time += 3000;
+        status.time += Duration::from_secs(3);
     }
     assert_eq!(
         Vec::from_iter(timeline.due.iter().map(|event| event.what.as_str())),

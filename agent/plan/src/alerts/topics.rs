@@ -159,6 +159,8 @@ fn first_words(problem: &str) -> String {
 
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
     use serde_json::{Value, json};
 
     use super::super::problems::Key;
@@ -224,7 +226,7 @@ mod tests {
             let mut seen = Observation::of_status(&cluster.status);
             seen.targets = targets;
             cluster.alerts.observe(&seen);
-            cluster.status.time += 1000;
+            cluster.status.time += Duration::from_secs(1);
         }
         let waiting = cluster.alerts.outbox.waiting_for("ops");
         let bodies =

@@ -5,6 +5,8 @@
 
 use std::collections::VecDeque;
 
+use swarmer_core::model::UnixMillis;
+
 /// The middle of a longer line is ignored.
 const MAX_LINE: usize = 4096;
 const VERSION_BYTES: usize = " HTTP/1.1\r\n".len();
@@ -13,8 +15,8 @@ const MAX_UNANSWERED: usize = 64;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Exchange {
-    /// When the request arrived, in Unix milliseconds.
-    pub time: u64,
+    /// When the request arrived.
+    pub time: UnixMillis,
     pub method: String,
     /// The path and query.
     pub target: String,
@@ -30,7 +32,7 @@ pub struct Observer {
 
 impl Observer {
     /// Reads bytes that the client has sent.
-    pub fn client_sent(&mut self, mut bytes: &[u8], now: u64) -> Vec<Exchange> {
+    pub fn client_sent(&mut self, mut bytes: &[u8], now: UnixMillis) -> Vec<Exchange> {
         while let Some(head) = self.requests.next_head(&mut bytes) {
             self.requests.position = head.body.unwrap_or_default();
             let mut words = head.first_line.split(' ');
@@ -200,7 +202,7 @@ mod tests {
         let mut seen = Vec::new();
         for (client, engine) in turns {
             for piece in client.as_bytes().chunks(size) {
-                seen.extend(observer.client_sent(piece, 0));
+                seen.extend(observer.client_sent(piece, UnixMillis::ZERO));
             }
             for piece in engine.as_bytes().chunks(size) {
                 seen.extend(observer.engine_sent(piece));

@@ -5,7 +5,7 @@ use std::net::IpAddr;
 
 use serde::{Deserialize, Serialize};
 use swarmer_core::model::grant::RestrictedRole;
-use swarmer_core::model::{ClusterTime, NodeId, Operator, Requester, Role, TokenId};
+use swarmer_core::model::{ClusterTime, NodeId, Operator, Requester, Role, TokenId, UnixMillis};
 use swarmer_core::state::State;
 
 use crate::access::restricted_token;
@@ -70,10 +70,10 @@ pub struct Actor {
 /// A request, or several equal ones.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Entry {
-    /// When the first request arrived, in Unix milliseconds.
-    pub time: u64,
+    /// When the first request arrived.
+    pub time: UnixMillis,
     /// When the last request arrived.
-    pub last: u64,
+    pub last: UnixMillis,
     pub count: u64,
     pub by: Actor,
     /// The client's address; `None` on the Unix socket.

@@ -1,7 +1,9 @@
 //! The audit log in the state: for each class, a limited number of numbered segments.
 
+use std::time::Duration;
+
 use serde::{Deserialize, Serialize};
-use swarmer_core::model::Op;
+use swarmer_core::model::{Op, UnixMillis};
 use swarmer_core::state::{Record, RecordError, State};
 
 use super::backlog::Backlog;
@@ -12,8 +14,8 @@ use super::entry::Entry;
 pub const BATCH: usize = 16;
 /// A segment of this many bytes gets no more entries.
 const SEGMENT_BYTES: usize = 16 * 1024;
-/// Equal requests of a summarised class share an entry for this many milliseconds.
-const SUMMARY_SPAN: u64 = 60 * 60 * 1000;
+/// Equal requests of a summarised class share an entry for this long.
+const SUMMARY_SPAN: Duration = Duration::from_hours(1);
 
 #[derive(Default, Serialize, Deserialize)]
 struct Segment {
@@ -102,8 +104,7 @@ pub struct Filter {
     pub kind: Kind,
     /// See [`Entry::mentions`].
     pub text: String,
-    /// In Unix milliseconds.
-    pub since: u64,
+    pub since: UnixMillis,
     pub limit: usize,
 }
 

@@ -1,5 +1,5 @@
 use swarmer_core::model::grant::{Grant, RestrictedRole};
-use swarmer_core::model::{ClusterTime, Command, NodeId, Op, Operator, Reply, TokenId};
+use swarmer_core::model::{ClusterTime, Command, NodeId, Op, Operator, Reply, TokenId, UnixMillis};
 use swarmer_core::state::{State, test_harness};
 
 use super::storage::{self, Filter};
@@ -9,8 +9,8 @@ use crate::access::{RESTRICTED_TOKENS, RestrictedTokenRow};
 fn entry(role: ActorRole, api: Interface, request: &str, status: u16, time: u64) -> Entry {
     let (method, target) = request.split_once(' ').unwrap();
     Entry {
-        time,
-        last: time,
+        time: UnixMillis(time),
+        last: UnixMillis(time),
         count: 1,
         by: Actor::new(role, None),
         from: Some([10, 0, 0, 9].into()),
@@ -60,7 +60,7 @@ fn list(state: &State, backlog: &Backlog, kind: Kind) -> Vec<Entry> {
     let filter = Filter {
         kind,
         text: String::new(),
-        since: 0,
+        since: UnixMillis::ZERO,
         limit: usize::MAX,
     };
     storage::list(state, backlog, &filter).unwrap()
@@ -232,7 +232,7 @@ fn the_log_and_a_stacks_history_name_a_deployer() {
     let row = RestrictedTokenRow {
         grant: Grant::new(RestrictedRole::Deployer, &["shop"]).unwrap(),
         description: "CI".to_owned(),
-        created: 0,
+        created: UnixMillis::ZERO,
         expires: None,
         revoked: false,
         verifier: String::new(),

@@ -1,9 +1,10 @@
 //! Backs up a stack's data before a deploy that may change it in a way that a rollback cannot undo (D5).
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
-use swarmer_core::model::{duration, list};
+use swarmer_core::model::{UnixMillis, duration, list};
 
 use super::History;
 use super::rollout::{Failure, RolloutStep};
@@ -14,13 +15,13 @@ use crate::spec::stack::Stack;
 use crate::stacks::stack_changes::{Act, ServiceChanges, StackPlan};
 use crate::volumes::{PlannedService, Volume, VolumeJobKind, VolumeRequest, Volumes};
 
-/// The longest wait of a deploy that may continue without its backup, in milliseconds. Such a deploy spends at most a
+/// The longest wait of a deploy that may continue without its backup. Such a deploy spends at most a
 /// quarter of its time on it.
-const LONGEST_WAIT: u64 = 120_000;
+const LONGEST_WAIT: Duration = Duration::from_mins(2);
 /// A deploy that begins this soon after an unsuccessful one is its retry.
-const RETRY_WITHIN: u64 = 3 * 3_600_000;
+const RETRY_WITHIN: Duration = Duration::from_hours(3);
 
-/// The backup of one deploy. Times are Unix milliseconds.
+/// The backup of one deploy.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct DeployBackup {
@@ -30,11 +31,11 @@ pub struct DeployBackup {
     /// The deploy creates volumes. A running backup could keep them from getting their node, so a slow one is cancelled.
     creates_volumes: bool,
     /// When the deploy began to wait.
-    since: Option<u64>,
+    since: Option<UnixMillis>,
     /// By requested volume: the time of its newest backup before the request. `None`: nothing was requested yet.
-    previous: Option<BTreeMap<String, u64>>,
+    previous: Option<BTreeMap<String, UnixMillis>>,
     /// By volume: the time of the backup that was made.
-    times: BTreeMap<String, u64>,
+    times: BTreeMap<String, UnixMillis>,
     /// A sentence that names the volumes without a backup.
     pub warning: Option<String>,
     /// Why the deploy has stopped before its first write.
@@ -49,7 +50,7 @@ pub struct DeployBackup {
 #[serde(default)]
 pub struct BackupLink {
     /// When the backup was made. `None`: it has failed, or took too long.
-    pub time: Option<u64>,
+    pub time: Option<UnixMillis>,
     /// The IDs for `swarmer volume restore --stack`. There is none once the backup has expired, and there are several
     /// if the volumes could not be backed up at one moment.
     pub ids: Vec<String>,
@@ -68,8 +69,7 @@ pub struct NewDeploy<'a> {
     /// The stack's earlier deploys.
     pub history: &'a History,
     pub volumes: &'a Volumes,
-    /// In Unix milliseconds.
-    pub begun: u64,
+    pub begun: UnixMillis,
 }
 
 impl NewDeploy<'_> {
@@ -136,8 +136,8 @@ fn is_busy(volume: &Volume) -> bool {
     volume.job.is_some() || volume.request.is_some()
 }
 
-fn newest(volume: &Volume) -> u64 {
-    volume.backups.last().map_or(0, |backup| backup.time)
+fn newest(volume: &Volume) -> UnixMillis {
+    volume.backups.last().map_or_default(|backup| backup.time)
 }
 
 impl DeployBackup {
@@ -145,9 +145,9 @@ impl DeployBackup {
     ///
     /// A running job is never cancelled. The request waits for it, so that all volumes are backed up at one moment,
     /// but only for half of the time if the deploy may continue without a backup.
-    pub fn advance(&mut self, all: &mut Volumes, now: u64, deploy: &Verdict) {
+    pub fn advance(&mut self, all: &mut Volumes, now: UnixMillis, deploy: &Verdict) {
         let since = *self.since.get_or_insert(now);
-        let mut limit = deploy.deadline.saturating_sub(since);
+        let mut limit = deploy.deadline - since;
         let mut request_by = limit;
         if deploy.accepts_failed_backup {
             limit = LONGEST_WAIT.min(limit / 4);
@@ -234,7 +234,7 @@ impl DeployBackup {
     }
 
     /// Cancels the requested backups that have not been made yet.
-    fn cancel(&self, all: &mut Volumes, now: u64) {
+    fn cancel(&self, all: &mut Volumes, now: UnixMillis) {
         let mut jobs = BTreeSet::new();
         for (name, volume) in &mut all.volumes {
             let is_late = self

@@ -2,16 +2,17 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::time::Duration;
 
-use swarmer_core::model::{Member, NodeId, duration};
+use swarmer_core::model::{Member, NodeId, UnixMillis};
 
 use super::verdict::{DEFAULT_TIMEOUT, Verdict};
 use super::{Deploy, History, Progress};
 
 /// This many servers have a deploy's content before it begins, if there are as many.
 const COPIES: usize = 2;
-/// How long a removed stack is remembered, in milliseconds.
-const AFTER_REMOVAL: u64 = 30 * 24 * 3600 * 1000;
+/// How long a removed stack is remembered.
+const AFTER_REMOVAL: Duration = Duration::from_hours(30 * 24);
 
 /// The servers that hold their lease.
 #[derive(Clone, Debug, Default)]
@@ -54,16 +55,16 @@ impl Executors {
         next.or(self.all.first()).copied().unwrap_or(me)
     }
 
-    /// `verdict` is that of the newest deploy. `now` is in Unix milliseconds.
+    /// `verdict` is that of the newest deploy. `now` is.
     pub fn turn(
         &self,
         me: NodeId,
         history: &History,
         verdict: Option<&Verdict>,
-        now: u64,
+        now: UnixMillis,
     ) -> Option<Action> {
         if let Some(removed) = history.removed {
-            let is_long_ago = now.saturating_sub(removed) > AFTER_REMOVAL;
+            let is_long_ago = now - removed > AFTER_REMOVAL;
             return (self.all.first() == Some(&me) && is_long_ago).then_some(Action::Forget);
         }
         let newest = history.deploys.last()?;
@@ -93,11 +94,11 @@ impl Executors {
         me: NodeId,
         newest: &Deploy,
         verdict: Option<&Verdict>,
-        now: u64,
+        now: UnixMillis,
     ) -> Option<Action> {
         let is_unwritten = newest.progress == Progress::Wanted;
         let Some(verdict) = verdict else {
-            let is_recent = now.saturating_sub(newest.begun) < duration::millis(DEFAULT_TIMEOUT);
+            let is_recent = now - newest.begun < DEFAULT_TIMEOUT;
             let is_open = newest.progress == Progress::Done && !newest.ran && is_recent;
             return (is_unwritten || is_open).then_some(Action::Adopt);
         };
@@ -153,9 +154,10 @@ mod tests {
     #[test]
     fn d1_a_deploy_begins_when_two_servers_have_it_and_continues_without_the_first() {
         let mut history = history(Progress::Wanted);
-        let verdict = Verdict::new(0, DEFAULT_TIMEOUT);
-        let turn =
-            |history: &History, me, up: &[NodeId]| servers(up).turn(me, history, Some(&verdict), 0);
+        let verdict = Verdict::new(UnixMillis::ZERO, DEFAULT_TIMEOUT);
+        let turn = |history: &History, me, up: &[NodeId]| {
+            servers(up).turn(me, history, Some(&verdict), UnixMillis::ZERO)
+        };
         let all = [A, B, C];
         let without = [A, C];
         assert_eq!(turn(&history, B, &all), None, "only it has the content");
@@ -180,9 +182,12 @@ mod tests {
     #[test]
     fn a_stored_deploy_without_a_verdict_gets_one_unless_it_has_ended() {
         let turn = |progress, now| servers(&[B]).turn(B, &history(progress), None, now);
-        assert_eq!(turn(Progress::Wanted, 0), Some(Action::Adopt));
         assert_eq!(
-            turn(Progress::Done, duration::millis(DEFAULT_TIMEOUT)),
+            turn(Progress::Wanted, UnixMillis::ZERO),
+            Some(Action::Adopt)
+        );
+        assert_eq!(
+            turn(Progress::Done, UnixMillis::ZERO + DEFAULT_TIMEOUT),
             None
         );
     }
@@ -201,15 +206,25 @@ mod tests {
         };
         let mut history = history(Progress::Wanted);
         let alone = servers(&[B]);
-        let turn = |history: &History, verdict: &Verdict| alone.turn(B, history, Some(verdict), 0);
+        let turn = |history: &History, verdict: &Verdict| {
+            alone.turn(B, history, Some(verdict), UnixMillis::ZERO)
+        };
         assert_eq!(turn(&history, &verdict), Some(Action::Record));
         verdict.copy_to(&mut history.deploys[0]);
         assert_eq!(turn(&history, &verdict), Some(Action::RollBack));
         verdict.declined = Some("a job has run".into());
         assert_eq!(turn(&history, &verdict), None);
-        history.removed = Some(0);
-        assert_eq!(alone.turn(B, &history, None, AFTER_REMOVAL), None);
-        let forget = alone.turn(B, &history, None, AFTER_REMOVAL + 1);
+        history.removed = Some(UnixMillis::ZERO);
+        assert_eq!(
+            alone.turn(B, &history, None, UnixMillis::ZERO + AFTER_REMOVAL),
+            None
+        );
+        let forget = alone.turn(
+            B,
+            &history,
+            None,
+            UnixMillis::ZERO + AFTER_REMOVAL + Duration::from_millis(1),
+        );
         assert_eq!(forget, Some(Action::Forget));
     }
 }

@@ -12,6 +12,9 @@
 
 use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
+use std::time::Duration;
+
+use swarmer_core::model::UnixMillis;
 
 use super::super::stacks::observation::Observation;
 use crate::spec::labels::FINISHED_LABEL;
@@ -22,10 +25,10 @@ use crate::stacks::stack_changes::{Act, StackPlan};
 
 /// Services that 0.3.0 deployed lack this label, so they are always restarted.
 pub const MAY_FINISH: &str = "swarmer:may-finish";
-/// A service that has not finished this many milliseconds after its last update is a server.
-const FINISHES_WITHIN: u64 = 24 * 3_600_000;
-/// A task that has run for this many milliseconds before a deploy belongs to a server.
-const SERVER_AFTER: u64 = 60_000;
+/// A service that has not finished this long after its last update is a server.
+const FINISHES_WITHIN: Duration = Duration::from_hours(24);
+/// A task that has run for this long before a deploy belongs to a server.
+const SERVER_AFTER: Duration = Duration::from_mins(1);
 /// The value of [`FINISHED_LABEL`] after a failure is this prefix and the exit code.
 const EXIT_CODE: &str = "exit:";
 /// The exit codes of a container that Docker could not start, or that a signal has ended.
@@ -66,9 +69,9 @@ pub fn has_finished_meanwhile(present: &Spec, wanted: &Spec) -> bool {
     is_finished(present) && has_may_finish(wanted)
 }
 
-/// Whether an exit of this service may still mean that it has finished. `now` is in Unix milliseconds.
-pub fn is_watched(service: &Service, now: u64) -> bool {
-    has_may_finish(service.spec()) && now.saturating_sub(service.updated()) < FINISHES_WITHIN
+/// Whether an exit of this service may still mean that it has finished. `now` is.
+pub fn is_watched(service: &Service, now: UnixMillis) -> bool {
+    has_may_finish(service.spec()) && now - service.updated() < FINISHES_WITHIN
 }
 
 /// Whether the task has ended in a way that finishes a command. `restart: on-failure` asks for further attempts.
@@ -90,8 +93,8 @@ pub struct Exit {
     /// The node's ID in the Swarm.
     pub node: String,
     pub container: String,
-    /// The milliseconds since its task was created.
-    pub lifetime: u64,
+    /// The time since its task was created.
+    pub lifetime: Duration,
 }
 
 /// The exit of the service's last task, if it ends a command and no other task has started since.
@@ -159,7 +162,7 @@ pub fn may_finish(
     stack: &Stack,
     candidates: &BTreeSet<String>,
     present: &Observation,
-    now: u64,
+    now: UnixMillis,
     has_succeeded: impl Fn(&str) -> bool,
 ) -> BTreeSet<String> {
     let has_served = |name: &str, service: &Service| {
@@ -270,7 +273,9 @@ mod tests {
         ] {
             let (stack, observation) = situation(wanted, present.as_ref());
             let candidates = ["seed".to_owned()].into();
-            let found = may_finish(&stack, &candidates, &observation, 0, |_| has_succeeded);
+            let found = may_finish(&stack, &candidates, &observation, UnixMillis::ZERO, |_| {
+                has_succeeded
+            });
             assert_eq!(
                 found.contains("seed"),
                 expected,
@@ -319,7 +324,7 @@ mod tests {
         };
         let is_forced = |stack: &Stack| {
             let goal = Goal::of(stack, &BTreeSet::new());
-            goal.stuck(&observation, &BTreeSet::new(), 0)
+            goal.stuck(&observation, &BTreeSet::new(), UnixMillis::ZERO)
                 .contains("seed")
         };
         assert!(!is_forced(&stack), "a rollback runs no command again");
@@ -376,7 +381,7 @@ mod tests {
             }
             let candidates = BTreeSet::from_iter(is_candidate.then(|| "seed".to_owned()));
             keep_labels(&mut stack, &candidates, &observation);
-            let may_finish = may_finish(&stack, &candidates, &observation, 0, |_| true);
+            let may_finish = may_finish(&stack, &candidates, &observation, UnixMillis::ZERO, |_| true);
             let changes = service_changes("seed", present.as_ref(), &stack.services["seed"]);
             let mut plan = StackPlan { services: vec![changes], ..StackPlan::default() };
             after_plan(&mut stack, &may_finish, &mut plan);

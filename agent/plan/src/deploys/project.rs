@@ -6,7 +6,7 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use swarmer_core::config::Secret;
-use swarmer_core::model::REGISTRY_SERVICE;
+use swarmer_core::model::{REGISTRY_SERVICE, UnixMillis};
 use swarmer_core::state::Record;
 
 use super::inputs::{Commit, ProjectInputs};
@@ -43,8 +43,8 @@ pub struct ProjectRecord {
     pub volumes: BTreeSet<String>,
     /// The services whose tasks a deploy of version 0.4.0 or later has created or replaced.
     pub edited: BTreeSet<String>,
-    /// When the newest accepted command began, by a server's clock in Unix milliseconds.
-    pub started: u64,
+    /// When the newest accepted command began, by a server's clock.
+    pub started: UnixMillis,
     /// By service: the images of the removed stack's last deploy, once its history has expired.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub last_images: BTreeMap<String, String>,
@@ -64,7 +64,7 @@ impl ProjectRecord {
 
     /// Records a deploy whose command began at `started`. Returns `false` if a later command has overtaken it.
     /// A time in the future comes from a wrong clock, and must not block deploys.
-    pub fn accept(&mut self, plan: &StackPlan, started: u64, now: u64) -> bool {
+    pub fn accept(&mut self, plan: &StackPlan, started: UnixMillis, now: UnixMillis) -> bool {
         if started < self.started && self.started <= now {
             return false;
         }
@@ -138,8 +138,8 @@ pub struct ProjectState {
     pub is_proxy_for_certificates: bool,
     /// What the last successful `swarmer up` has read.
     pub inputs: Option<ProjectInputs>,
-    /// The server's time, in Unix milliseconds.
-    pub now: Option<u64>,
+    /// The server's time.
+    pub now: Option<UnixMillis>,
     /// The awaited jobs whose last run a restore has undone, each with the restored volume.
     pub undone_jobs: BTreeMap<String, String>,
     pub is_preview: bool,
@@ -174,7 +174,7 @@ pub struct UpRequest {
     /// The revision of the stored variables that the command has used, or 0.
     pub variables: u64,
     /// [`ProjectState::now`] when the command began.
-    pub started: Option<u64>,
+    pub started: Option<UnixMillis>,
     /// In a dry run: the services whose images have not been built yet.
     pub unbuilt: BTreeSet<String>,
     /// The risks that only the client can find, because it has the project's files.

@@ -2,20 +2,23 @@
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use swarmer_core::model::UnixMillis;
 
 use super::super::stacks::observation::Observation;
 use crate::spec::pins::{ServiceVolumes, label};
 use crate::spec::task::TaskState;
 use crate::spec::{Service, slow_stop};
 use crate::stacks::observation::ObservedTask;
-/// How long a replica must run before it counts as stable, in milliseconds.
-pub(super) const STABLE: u64 = 5000;
+/// How long a replica must run before it counts as stable.
+pub(super) const STABLE: Duration = Duration::from_secs(5);
 /// The same on a node whose agent is unreachable. If the whole node is dead, Swarm notices within this time.
-const STABLE_IF_SUSPECT: u64 = 20_000;
+const STABLE_IF_SUSPECT: Duration = Duration::from_secs(20);
 /// A container that has spent this long in the state `starting` has started, and awaits its health check.
-const STARTED: u64 = 2000;
+const STARTED: Duration = Duration::from_secs(2);
 /// A replica that crashed within this time may crash again, so its replacement must outlive it.
-const CRASH_LOOP: u64 = 60_000;
+const CRASH_LOOP: Duration = Duration::from_mins(1);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Stage {
@@ -50,14 +53,13 @@ pub(super) struct Check<'c> {
     pub(super) is_awaited: bool,
     /// Whether this deploy has written the service.
     pub(super) is_updated: bool,
-    /// How long a task may take to pass its health check, in milliseconds.
-    pub(super) start_limit: Option<u64>,
+    /// How long a task may take to pass its health check.
+    pub(super) start_limit: Option<Duration>,
     /// The tasks that had stopped before the deploy began. Their errors are not this deploy's.
     pub(super) earlier_tasks: &'c BTreeSet<String>,
-    /// How long a task is known to have been in its state, in milliseconds.
-    pub(super) observed_for: &'c dyn Fn(ObservedTask) -> u64,
-    /// In Unix milliseconds.
-    pub(super) now: u64,
+    /// How long a task is known to have been in its state.
+    pub(super) observed_for: &'c dyn Fn(ObservedTask) -> Duration,
+    pub(super) now: UnixMillis,
 }
 
 /// The tasks that took one slot, or one node of a global service, one after another.
@@ -195,7 +197,7 @@ impl<'c> Check<'c> {
             crashes.find(|task| [TaskState::Failed, TaskState::Complete].contains(&task.state()));
         let crashed_after = crash.map(|crash| crash.lifetime());
         let to_outlive = crashed_after.filter(|after| *after < CRASH_LOOP);
-        let to_outlive = to_outlive.map_or(0, |after| after + STARTED);
+        let to_outlive = to_outlive.map_or_default(|after| after + STARTED);
         let age = observed.max(task.unchanged_for(self.now));
         let stable = if task.is_suspect {
             STABLE_IF_SUSPECT

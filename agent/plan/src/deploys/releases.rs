@@ -66,6 +66,8 @@ impl<'h> Releases<'h> {
 
 #[cfg(test)]
 mod tests {
+    use swarmer_core::model::UnixMillis;
+
     use super::super::tests::deploy;
     use super::super::variables::VariableDeploy;
     use super::super::verdict::Verdict;
@@ -78,7 +80,7 @@ mod tests {
         let mut verdicts = Verdicts::default();
         for word in script.split_whitespace() {
             if word == "down" {
-                history.removed = Some(0);
+                history.removed = Some(UnixMillis::ZERO);
                 continue;
             }
             let kind = word.trim_end_matches(['!', '?']);

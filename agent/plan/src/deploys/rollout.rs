@@ -7,8 +7,10 @@ mod crashes;
 mod reasons;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use serde_json::Value;
+use swarmer_core::model::UnixMillis;
 
 use self::reasons::{failure, missing, timeout, with_cause};
 use super::super::stacks::observation::Observation;
@@ -19,9 +21,9 @@ use crate::spec::task::TaskState;
 use crate::spec::{Service, Spec};
 use crate::stacks::observation::ObservedTask;
 
-/// A failure must last this long, in milliseconds. Services and tasks are listed by separate requests, so
+/// A failure must last this long. Services and tasks are listed by separate requests, so
 /// one observation can be inconsistent.
-const CONFIRMED: u64 = 1000;
+const CONFIRMED: Duration = Duration::from_secs(1);
 const CHANGED_OUTSIDE: &str = "was changed by somebody else during the deploy";
 const REMOVED_OUTSIDE: &str = "was removed by somebody else during the deploy";
 const STOPPED_OUTSIDE: &str = "was stopped or scaled to 0 by somebody else during the deploy";
@@ -80,27 +82,26 @@ pub enum RolloutStep {
     Fail(Failure),
 }
 
-/// The time, in milliseconds.
+/// The present time, by two clocks.
 #[derive(Clone, Copy, Debug)]
 pub struct Time {
-    pub unix: u64,
+    pub unix: UnixMillis,
     /// Since this server began to follow the rollout, by a monotonic clock.
-    pub elapsed: u64,
+    pub elapsed: Duration,
 }
 
 /// One server's knowledge of a deploy in progress. A server that takes over starts a new one.
 #[derive(Debug)]
 pub struct Rollout {
     goal: Goal,
-    /// In Unix milliseconds.
-    deadline: u64,
+    deadline: UnixMillis,
     /// The services that have been written, with their task templates as first observed after that.
     applied: BTreeMap<String, Option<Value>>,
     /// The state of each task and whether its node is suspect, and when that was first observed.
-    states: BTreeMap<String, ((TaskState, bool), u64)>,
-    failing_since: Option<u64>,
+    states: BTreeMap<String, ((TaskState, bool), Duration)>,
+    failing_since: Option<Duration>,
     /// Since when only crashing services are not ready.
-    only_crashes_since: Option<u64>,
+    only_crashes_since: Option<Duration>,
     /// The services of this deploy that have crashed.
     pub crashed: BTreeSet<String>,
     /// How often the update of each service was resumed.
@@ -150,7 +151,7 @@ impl Goal {
         &self,
         observation: &Observation,
         replaced: &BTreeSet<&str>,
-        now: u64,
+        now: UnixMillis,
     ) -> BTreeSet<String> {
         let is_stuck = |name: &&String| {
             self.check_present(name, observation, now)
@@ -164,7 +165,7 @@ impl Goal {
     }
 
     /// Whether all services are stable and all jobs have completed already, by the Swarm's own timestamps.
-    pub fn is_met(&self, observation: &Observation, now: u64) -> bool {
+    pub fn is_met(&self, observation: &Observation, now: UnixMillis) -> bool {
         self.services().all(|name| {
             let readiness = self.check_present(name, observation, now);
             readiness.is_some_and(|readiness| {
@@ -174,7 +175,12 @@ impl Goal {
     }
 
     /// Checks a service outside of a rollout.
-    fn check_present(&self, name: &str, observation: &Observation, now: u64) -> Option<Readiness> {
+    fn check_present(
+        &self,
+        name: &str,
+        observation: &Observation,
+        now: UnixMillis,
+    ) -> Option<Readiness> {
         let present = Self {
             services: self.services.clone(),
             off: self.off.clone(),
@@ -182,7 +188,7 @@ impl Goal {
         };
         let age = |task: ObservedTask| {
             if task.is_suspect {
-                0
+                Duration::ZERO
             } else {
                 task.unchanged_for(now)
             }
@@ -195,15 +201,19 @@ impl Goal {
         &self,
         name: &str,
         observation: &Observation,
-        now: u64,
-        observed_for: &dyn Fn(ObservedTask) -> u64,
+        now: UnixMillis,
+        observed_for: &dyn Fn(ObservedTask) -> Duration,
     ) -> Option<(Readiness, bool)> {
         let mut conditions = self.services.values().filter_map(|all| all.get(name));
         let check = Check {
             service: observation.service(name)?,
             is_awaited: conditions.any(|condition| *condition == Condition::Completed),
             is_updated: self.updated.contains(name),
-            start_limit: self.start_limits.get(name).copied(),
+            start_limit: self
+                .start_limits
+                .get(name)
+                .copied()
+                .map(Duration::from_millis),
             earlier_tasks: &self.earlier_tasks,
             observed_for,
             now,
@@ -243,7 +253,7 @@ impl Failure {
 type Services = BTreeMap<String, (Readiness, bool)>;
 
 impl Rollout {
-    pub fn new(goal: Goal, deadline: u64) -> Self {
+    pub fn new(goal: Goal, deadline: UnixMillis) -> Self {
         Self {
             goal,
             deadline,
@@ -292,7 +302,7 @@ impl Rollout {
         }
         let observed_for = |task: ObservedTask| {
             let since = self.states.get(task.id());
-            since.map_or(0, |(_, since)| time.elapsed.saturating_sub(*since))
+            since.map_or_default(|(_, since)| time.elapsed.saturating_sub(*since))
         };
         let written = self.goal.services();
         let written = written.filter(|name| self.applied.contains_key(*name));
@@ -370,7 +380,7 @@ impl Rollout {
     }
 
     /// Only the time after a service was written counts toward its stability.
-    fn remember(&mut self, observation: &Observation, elapsed: u64) {
+    fn remember(&mut self, observation: &Observation, elapsed: Duration) {
         let before = std::mem::take(&mut self.states);
         for (name, first) in &mut self.applied {
             let Some(service) = observation.service(name) else {
@@ -437,9 +447,10 @@ impl Rollout {
             readiness.stage == Stage::Finished
                 || readiness.stage == Stage::Healthy && !is_job && readiness.cause.is_none()
         };
-        let Some(overdue) = time.unix.checked_sub(self.deadline) else {
+        if time.unix < self.deadline {
             return false;
-        };
+        }
+        let overdue = time.unix - self.deadline;
         let has_grace = is_all_written && services.values().all(is_settling);
         !has_grace || overdue.min(time.elapsed) > STABLE + CONFIRMED
     }

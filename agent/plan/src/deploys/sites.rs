@@ -1,16 +1,17 @@
 //! The last step of a deploy: decides from the responses of the stack's URLs whether its visitors are served.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use super::rollout::Failure;
 use crate::proxy::{Response, Route, Unreachable};
 
-/// How long each kind of problem may last before it counts, in milliseconds.
-const MISCONFIGURED: u64 = 15_000;
-const NO_PROXY: u64 = 20_000;
-const SERVER_ERROR: u64 = 30_000;
+/// How long each kind of problem may last before it counts.
+const MISCONFIGURED: Duration = Duration::from_secs(15);
+const NO_PROXY: Duration = Duration::from_secs(20);
+const SERVER_ERROR: Duration = Duration::from_secs(30);
 /// An application that does not listen yet, or a gateway in front of one, may only be slow to start.
-const SLOW_START: u64 = 120_000;
+const SLOW_START: Duration = Duration::from_mins(2);
 
 pub struct Evidence<'e> {
     /// The response is `None` while the backend is known to be starting.
@@ -19,8 +20,8 @@ pub struct Evidence<'e> {
     pub unreachable: &'e [(String, Unreachable)],
     /// The IDs of the routes that have ever answered well.
     pub answered: &'e BTreeSet<String>,
-    /// Since the first request, in milliseconds.
-    pub elapsed: u64,
+    /// Since the first request.
+    pub elapsed: Duration,
     /// The deploy's deadline has passed.
     pub is_late: bool,
     /// Without a timeout of the user's choice, a slow starter does not get all of the deploy's time.
@@ -41,7 +42,7 @@ pub enum SitesStep {
 /// Why a route does not work.
 struct Problem {
     text: String,
-    patience: u64,
+    patience: Duration,
     fails_deploy: bool,
 }
 
@@ -176,7 +177,7 @@ mod tests {
                     responses: &[(route.clone(), Some(self.response.clone()))],
                     unreachable: unreachable.as_slice(),
                     answered: &answered,
-                    elapsed: second * 1000,
+                    elapsed: Duration::from_millis(second * 1000),
                     is_late: second >= 600,
                     has_default_timeout: self.has_default_timeout,
                 };

@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
-use swarmer_core::model::{Change, Event, NewEvent, Subject};
+use swarmer_core::model::{Change, Event, NewEvent, Subject, UnixMillis};
 use swarmer_core::state::Record;
 
 use super::variables::VariableChange;
@@ -37,8 +37,7 @@ pub struct VariableHistory {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct ChangeOrigin {
-    /// In Unix milliseconds.
-    pub time: u64,
+    pub time: UnixMillis,
     pub by: String,
     /// A request that is repeated with this ID changes nothing.
     pub request: String,
@@ -68,8 +67,8 @@ enum Previous {
 #[serde(default)]
 pub struct RevisionSummary {
     pub number: u64,
-    /// In Unix milliseconds. This and `by` are `None` if a server with version 0.5.0 has stored the change.
-    pub time: Option<u64>,
+    /// This and `by` are `None` if a server with version 0.5.0 has stored the change.
+    pub time: Option<UnixMillis>,
     pub by: Option<String>,
     pub added: BTreeSet<String>,
     pub changed: BTreeSet<String>,
@@ -249,7 +248,7 @@ impl Revision {
         };
         let added = names_that_were(Previous::Unset);
         let all: BTreeSet<String> = self.previous.keys().cloned().collect();
-        let is_known = self.origin.time != 0;
+        let is_known = self.origin.time != UnixMillis::ZERO;
         RevisionSummary {
             number: self.number,
             time: is_known.then_some(self.origin.time),

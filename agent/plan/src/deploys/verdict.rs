@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
-use swarmer_core::model::duration;
+use swarmer_core::model::UnixMillis;
 use swarmer_core::state::{Record, State};
 
 use super::backups::{BackupLink, DeployBackup};
@@ -26,9 +26,8 @@ const SHORTEST_ROLLBACK: Duration = Duration::from_mins(2);
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Verdict {
-    /// In Unix milliseconds.
-    pub begun: u64,
-    pub deadline: u64,
+    pub begun: UnixMillis,
+    pub deadline: UnixMillis,
     /// The command whose rules the stack follows since this deploy.
     pub command: Command,
     pub rollback_on_failure: bool,
@@ -145,11 +144,11 @@ pub fn rollback_timeout(timeout: Duration) -> Duration {
 }
 
 impl Verdict {
-    /// `now` is in Unix milliseconds.
-    pub fn new(now: u64, timeout: Duration) -> Self {
+    /// `now` is.
+    pub fn new(now: UnixMillis, timeout: Duration) -> Self {
         Self {
             begun: now,
-            deadline: now.saturating_add(duration::millis(timeout)),
+            deadline: now + timeout,
             ..Self::default()
         }
     }
@@ -163,13 +162,13 @@ impl Verdict {
     }
 
     /// Starts the timeout again at `now`.
-    pub fn start_at(&mut self, now: u64) {
-        self.deadline = now.saturating_add(duration::millis(self.timeout()));
+    pub fn start_at(&mut self, now: UnixMillis) {
+        self.deadline = now + self.timeout();
         self.begun = now;
     }
 
     pub fn timeout(&self) -> Duration {
-        Duration::from_millis(self.deadline.saturating_sub(self.begun))
+        self.deadline - self.begun
     }
 
     pub fn wants_rollback(&self) -> bool {
@@ -415,7 +414,7 @@ mod tests {
     fn removing_the_stack_ends_a_deploy_and_cancels_its_rollback() {
         for (script, result) in [("sp", Superseded), ("sF", Failed)] {
             let (mut history, verdicts) = stack(script);
-            history.removed = Some(1);
+            history.removed = Some(UnixMillis(1));
             let report = verdicts.summary(&history, &history.deploys[1]).report;
             assert_eq!(report.result, Some(result));
             assert!(format!("{report:?}").contains("the stack was removed"));

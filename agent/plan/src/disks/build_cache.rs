@@ -3,25 +3,28 @@
 //! BuildKit does not record who has made a record. A record therefore counts as Swarmer's if it was created while
 //! `swarmer up` was building on this node.
 
+use std::time::Duration;
+
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
+use swarmer_core::model::UnixMillis;
 
 use crate::spec::image::ImageRef;
 use crate::spec::json::{string, unix_millis};
 
 /// The cache that so many of an image's newest builds have used is kept.
 const KEPT_BUILDS: usize = 5;
-/// A record that no build has used for this many milliseconds is deleted, as after the removal of its stack.
-const KEPT_FOR: u64 = 30 * 24 * 3_600_000;
+/// A record that no build has used for this long is deleted, as after the removal of its stack.
+const KEPT_FOR: Duration = Duration::from_hours(30 * 24);
 
-/// A build of `swarmer up` on this node, including its push. Times are Unix milliseconds.
+/// A build of `swarmer up` on this node, including its push.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Build {
     /// The image's name with its tag.
     pub image: String,
-    pub began: u64,
+    pub began: UnixMillis,
     /// For a running build, the present time.
-    pub ended: u64,
+    pub ended: UnixMillis,
 }
 
 impl Build {
@@ -33,8 +36,8 @@ impl Build {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct CacheRecord {
     id: String,
-    created: u64,
-    last_used: u64,
+    created: UnixMillis,
+    last_used: UnixMillis,
     is_in_use: bool,
     /// The record is a layer of an image, so deleting it frees nothing.
     is_shared: bool,
@@ -75,17 +78,24 @@ impl Builds {
     }
 
     /// The time since which a record of this build's repository must have been used to be kept.
-    fn kept_since(&self, build: &Build, now: u64) -> u64 {
+    fn kept_since(&self, build: &Build, now: UnixMillis) -> UnixMillis {
         let repository = ImageRef(&build.image).repository();
         let newest = self.0.iter().rev();
         let mut same = newest.filter(|other| ImageRef(&other.image).repository() == repository);
-        let oldest_kept = same.nth(KEPT_BUILDS - 1).map_or(0, |build| build.began);
-        oldest_kept.max(now.saturating_sub(KEPT_FOR))
+        let oldest_kept = same
+            .nth(KEPT_BUILDS - 1)
+            .map_or_default(|build| build.began);
+        oldest_kept.max(now - KEPT_FOR)
     }
 
     /// Returns the IDs of the records to delete. The newest comes first, because BuildKit keeps a record while it has
     /// children.
-    pub fn unwanted_cache(&self, records: &[CacheRecord], is_low: bool, now: u64) -> Vec<String> {
+    pub fn unwanted_cache(
+        &self,
+        records: &[CacheRecord],
+        is_low: bool,
+        now: UnixMillis,
+    ) -> Vec<String> {
         let is_unwanted = |record: &&CacheRecord| {
             let build = self.0.iter().find(|build| build.has_created(record));
             let is_expired = |build| record.last_used < self.kept_since(build, now);
@@ -101,7 +111,7 @@ impl Builds {
     }
 
     /// Forgets the old builds of which no record is left.
-    pub fn forget_old(&mut self, records: &[CacheRecord], now: u64) {
+    pub fn forget_old(&mut self, records: &[CacheRecord], now: UnixMillis) {
         let matters = |build: &&Build| {
             build.began >= self.kept_since(build, now)
                 || records.iter().any(|record| build.has_created(record))
@@ -112,6 +122,8 @@ impl Builds {
 
 #[cfg(test)]
 mod tests {
+    use swarmer_core::model::duration;
+
     use super::*;
 
     /// `blog` was built from 0 to 9, and `shop` from 100 to 109, from 200 to 209, and so on until 709.
@@ -121,8 +133,8 @@ mod tests {
             let name = if number == 0 { "blog" } else { "shop" };
             builds.record(Build {
                 image: format!("r:5000/{name}/web:{number}"),
-                began: number * 100,
-                ended: number * 100 + 9,
+                began: UnixMillis(number * 100),
+                ended: UnixMillis(number * 100 + 9),
             });
         }
         builds
@@ -131,8 +143,8 @@ mod tests {
     fn records() -> Vec<CacheRecord> {
         let record = |(id, created, last_used): (&str, u64, u64)| CacheRecord {
             id: id.to_owned(),
-            created,
-            last_used,
+            created: UnixMillis(created),
+            last_used: UnixMillis(last_used),
             is_in_use: id == "busy",
             is_shared: id == "layer",
         };
@@ -154,9 +166,9 @@ mod tests {
         for (is_low, now, expected) in [
             (false, 800, "child parent"),
             (true, 800, "recent reused child parent blog"),
-            (false, KEPT_FOR + 100, "child parent blog"),
+            (false, duration::millis(KEPT_FOR) + 100, "child parent blog"),
         ] {
-            let unwanted = builds().unwanted_cache(&records(), is_low, now);
+            let unwanted = builds().unwanted_cache(&records(), is_low, UnixMillis(now));
             assert_eq!(unwanted.join(" "), expected);
         }
     }
@@ -164,10 +176,10 @@ mod tests {
     #[test]
     fn a_build_is_remembered_while_it_is_recent_or_has_records() {
         let mut builds = builds();
-        builds.forget_old(&records(), 800);
-        let began: Vec<u64> = builds.0.iter().map(|build| build.began).collect();
+        builds.forget_old(&records(), UnixMillis(800));
+        let began: Vec<u64> = builds.0.iter().map(|build| build.began.0).collect();
         assert_eq!(began, [0, 100, 300, 400, 500, 600, 700]);
-        builds.forget_old(&[], 2 * KEPT_FOR);
+        builds.forget_old(&[], UnixMillis::ZERO + 2 * KEPT_FOR);
         assert!(builds.is_empty());
     }
 }

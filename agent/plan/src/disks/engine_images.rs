@@ -5,9 +5,11 @@
 //! and makes the image theirs for good.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
+use swarmer_core::model::UnixMillis;
 
 use super::build_cache::Builds;
 use super::image_uses::{ImageUses, key};
@@ -42,7 +44,7 @@ impl EngineImage {
     }
 }
 
-/// What a node knows when it decides. Times are in milliseconds.
+/// What a node knows when it decides. `grace` is in milliseconds.
 pub struct Observation<'a> {
     pub images: &'a [EngineImage],
     /// The IDs of the images of all containers, including stopped ones.
@@ -50,7 +52,7 @@ pub struct Observation<'a> {
     pub uses: &'a ImageUses,
     pub builds: &'a Builds,
     pub is_low: bool,
-    pub now: u64,
+    pub now: UnixMillis,
     /// How long an image may wait for its deploy.
     pub grace: u64,
 }
@@ -61,7 +63,7 @@ struct OwnImage {
     /// The tags that Swarmer has given it.
     tags: BTreeSet<String>,
     /// When it was built, pulled or found. `None` once a deploy has used it.
-    waits_since: Option<u64>,
+    waits_since: Option<UnixMillis>,
     is_users: bool,
 }
 
@@ -72,7 +74,7 @@ pub struct OwnImages {
     /// By ID.
     images: BTreeMap<String, OwnImage>,
     /// The references that the agent has pulled lately, and when.
-    pulled: BTreeMap<String, u64>,
+    pulled: BTreeMap<String, UnixMillis>,
 }
 
 fn is_copy(reference: &str) -> bool {
@@ -80,7 +82,7 @@ fn is_copy(reference: &str) -> bool {
 }
 
 impl OwnImages {
-    pub fn record_pull(&mut self, reference: &str, now: u64) {
+    pub fn record_pull(&mut self, reference: &str, now: UnixMillis) {
         self.pulled.insert(key(reference), now);
     }
 
@@ -95,7 +97,7 @@ impl OwnImages {
             unwanted.extend(is_unwanted(&own, image, seen).then_some(image));
             self.images.insert(image.id.clone(), own);
         }
-        (self.pulled).retain(|_, time| seen.now.saturating_sub(*time) < seen.grace);
+        (self.pulled).retain(|_, time| seen.now - *time < Duration::from_millis(seen.grace));
         unwanted
     }
 
@@ -135,14 +137,14 @@ impl OwnImages {
         let last_build = image.tags().filter_map(built).max();
         own.waits_since = (own.waits_since)
             .filter(|_| !is_deployed)
-            .map(|since| since.max(last_build.unwrap_or(0)));
+            .map(|since| since.max(last_build.unwrap_or(UnixMillis::ZERO)));
         Some(own)
     }
 }
 
 fn is_unwanted(own: &OwnImage, image: &EngineImage, seen: &Observation<'_>) -> bool {
     let is_waiting =
-        (own.waits_since).is_some_and(|since| seen.now.saturating_sub(since) < seen.grace);
+        (own.waits_since).is_some_and(|since| seen.now - since < Duration::from_millis(seen.grace));
     // On a low disk, a rollback has to pull its image from the cluster's registry again.
     let is_needed = image.references.iter().any(|name| {
         let is_spare = seen.is_low && is_in_cluster_registry(name);
@@ -184,7 +186,7 @@ mod tests {
                 uses: &uses,
                 builds: &self.builds,
                 is_low: self.is_low,
-                now,
+                now: UnixMillis(now),
                 grace: GRACE,
             };
             !self.own.collect(&seen).is_empty()
@@ -195,8 +197,8 @@ mod tests {
             let began = 0;
             self.builds.record(Build {
                 image,
-                began,
-                ended,
+                began: UnixMillis(began),
+                ended: UnixMillis(ended),
             });
         }
     }
@@ -246,7 +248,7 @@ mod tests {
         ] {
             let mut node = Node::default();
             node.builds("R/shop/web:built", 0);
-            node.own.record_pull("redis:7@sha256:3", 0);
+            node.own.record_pull("redis:7@sha256:3", UnixMillis::ZERO);
             node.is_low = true;
             assert!(!node.deletes(0, image, "", ""), "{image}");
             assert!(!node.deletes(GRACE - 1, image, "", ""), "{image}");

@@ -1,12 +1,16 @@
 //! Findings about the backups that exist: damaged repositories, failed maintenance, volumes that have shrunk, and
 //! backups that were deleted for lack of space.
 
-use swarmer_core::model::{ClusterStatus, Finding, FindingCode, FindingSubject, duration, size};
+use std::time::Duration;
+
+use swarmer_core::model::{
+    ClusterStatus, Finding, FindingCode, FindingSubject, UnixMillis, duration, size,
+};
 
 use crate::volumes::{BackupHealth, BackupSize, Failure, Shrinkage, backup_health};
 
-/// For how many milliseconds a repair or a thinning is reported.
-const REPORTED_FOR: u64 = 24 * 3_600_000;
+/// For how long a repair or a thinning is reported.
+const REPORTED_FOR: Duration = Duration::from_hours(24);
 
 pub(super) fn findings(status: &ClusterStatus) -> Vec<Finding> {
     let mut findings = Vec::new();
@@ -25,13 +29,13 @@ fn repository(name: &str) -> String {
     format!("the backup repository of volume {name}")
 }
 
-fn with_cause(finding: Finding, failure: &Failure, now: u64) -> Finding {
+fn with_cause(finding: Finding, failure: &Failure, now: UnixMillis) -> Finding {
     finding
-        .since(now.saturating_sub(failure.time))
+        .since(now - failure.time)
         .evidence(format!("{}.", failure.why))
 }
 
-fn damage(name: &str, health: &BackupHealth, now: u64) -> Option<Finding> {
+fn damage(name: &str, health: &BackupHealth, now: UnixMillis) -> Option<Finding> {
     if let Some(damage) = &health.damage {
         let finding = Finding::fails(FindingCode::RepositoryDamaged, repository(name), "is damaged")
             .set_apart(true)
@@ -51,7 +55,7 @@ fn damage(name: &str, health: &BackupHealth, now: u64) -> Option<Finding> {
     let repaired = health.repaired.as_ref();
     let finding = match health.incomplete.len() {
         0 => {
-            repaired.filter(|repaired| now.saturating_sub(repaired.time) < REPORTED_FOR)?;
+            repaired.filter(|repaired| now - repaired.time < REPORTED_FOR)?;
             finding.next(advice)
         }
         count => finding
@@ -68,7 +72,7 @@ fn damage(name: &str, health: &BackupHealth, now: u64) -> Option<Finding> {
     })
 }
 
-fn maintenance(name: &str, health: &BackupHealth, now: u64) -> Vec<Finding> {
+fn maintenance(name: &str, health: &BackupHealth, now: UnixMillis) -> Vec<Finding> {
     let retry = format!("Fix the cause, then run `swarmer volume backup {name}` to try again.");
     let mut findings = Vec::new();
     if let Some(failure) = &health.check_failure {
@@ -90,11 +94,9 @@ fn maintenance(name: &str, health: &BackupHealth, now: u64) -> Vec<Finding> {
         findings.push(with_cause(finding.next(&retry), failure, now));
     }
     let thinned = health.thinned;
-    if let Some(thinned) =
-        thinned.filter(|thinning| now.saturating_sub(thinning.time) < REPORTED_FOR)
-    {
+    if let Some(thinned) = thinned.filter(|thinning| now - thinning.time < REPORTED_FOR) {
         let deleted = thinned.deleted;
-        let ago = duration::ago(now.saturating_sub(thinned.time));
+        let ago = duration::ago(now - thinned.time);
         let finding = Finding::warns(FindingCode::VolumeBackupsThinned, FindingSubject::Volume(name.to_owned()), "has fewer backups than usual")
             .evidence(format!(
                 "The repository's disk was nearly full {ago}. Backups deleted early: {deleted}."
@@ -113,7 +115,7 @@ fn held_since_restore(name: &str) -> Finding {
         .next(format!("`swarmer volume ls {name}` marks them. When you have checked the restored data, run `swarmer volume release {name}`."))
 }
 
-fn shrinkage(held: &Shrinkage, now: u64) -> Finding {
+fn shrinkage(held: &Shrinkage, now: UnixMillis) -> Finding {
     let name = &held.volume;
     if held.is_rollback {
         return Finding::warns(FindingCode::VolumeRolledBack, FindingSubject::Volume(name.to_owned()), "has a held backup from before a rollback of its disk")
@@ -126,7 +128,7 @@ fn shrinkage(held: &Shrinkage, now: u64) -> Finding {
         None => size(backup.bytes),
     };
     Finding::warns(FindingCode::VolumeShrunk, FindingSubject::Volume(name.to_owned()), "has suddenly shrunk")
-        .since(now.saturating_sub(held.after.time))
+        .since(now - held.after.time)
         .evidence(format!(
             "It went from {} to {} between two backups. The earlier backup is held: it does not expire.",
             amount(held.before),
@@ -148,7 +150,10 @@ mod tests {
 
     fn failure() -> Failure {
         let why = "pack 1f does not exist".to_owned();
-        Failure { time: 0, why }
+        Failure {
+            time: UnixMillis::ZERO,
+            why,
+        }
     }
 
     #[test]
@@ -158,12 +163,18 @@ mod tests {
             damage: Some(failure()),
             ..BackupHealth::default()
         };
-        assert_eq!(severity(&health, REPORTED_FOR), Some(Severity::Fails));
+        assert_eq!(
+            severity(&health, UnixMillis::ZERO + REPORTED_FOR),
+            Some(Severity::Fails)
+        );
         health.repaired = health.damage.take();
-        assert_eq!(severity(&health, 1), Some(Severity::Warns));
-        assert_eq!(severity(&health, REPORTED_FOR), None);
-        health.incomplete.insert(0);
-        assert_eq!(severity(&health, REPORTED_FOR), Some(Severity::Warns));
+        assert_eq!(severity(&health, UnixMillis(1)), Some(Severity::Warns));
+        assert_eq!(severity(&health, UnixMillis::ZERO + REPORTED_FOR), None);
+        health.incomplete.insert(UnixMillis::ZERO);
+        assert_eq!(
+            severity(&health, UnixMillis::ZERO + REPORTED_FOR),
+            Some(Severity::Warns)
+        );
     }
 
     #[test]
@@ -173,11 +184,14 @@ mod tests {
         let health = BackupHealth {
             check_failure: Some(failure()),
             cleanup_failure: Some(failure()),
-            thinned: Some(Thinning { time, deleted }),
+            thinned: Some(Thinning {
+                time: UnixMillis(time),
+                deleted,
+            }),
             ..BackupHealth::default()
         };
-        assert_eq!(maintenance("db", &health, 1).len(), 3);
-        let later = maintenance("db", &health, REPORTED_FOR);
+        assert_eq!(maintenance("db", &health, UnixMillis(1)).len(), 3);
+        let later = maintenance("db", &health, UnixMillis::ZERO + REPORTED_FOR);
         let evidence: Vec<_> = later.iter().map(|finding| &finding.evidence).collect();
         assert_eq!(evidence, ["pack 1f does not exist."; 2]);
     }

@@ -1,9 +1,13 @@
 //! Keeps the first crash of a series, which usually shows the cause. Swarm keeps only a replica's last five tasks
 //! with their logs, which is less than a minute of a crash loop.
 
+use std::time::Duration;
+
 use serde::{Deserialize, Serialize};
 use swarmer_core::model::duration::ago;
-use swarmer_core::model::{ClusterStatus, Fact, Finding, FindingCode, NewEvent, Subject};
+use swarmer_core::model::{
+    ClusterStatus, Fact, Finding, FindingCode, NewEvent, Subject, UnixMillis,
+};
 use swarmer_core::state::Record;
 
 use crate::deploys::exit_causes::{ExitCause, ExitCauses};
@@ -14,13 +18,13 @@ use crate::spec::task::TaskState;
 
 /// By the name of the service.
 pub const CRASHES: Record<Crashes> = Record::new("crashes/");
-/// A series ends after this many milliseconds without a crash. A kill for lack of memory is a finding for as long.
-pub const QUIET: u64 = 3_600_000;
+/// A series ends after this time without a crash. A kill for lack of memory is a finding for as long.
+pub const QUIET: Duration = Duration::from_hours(1);
 const SERIES_KEPT: usize = 3;
-/// A long series is written to Raft only this often, in milliseconds.
-const LONGEST_WRITE_PAUSE: u64 = 300_000;
-/// A node may notice a kill this many milliseconds before its engine reports the exit.
-const KILL_MARGIN: u64 = 5000;
+/// A long series is written to Raft only this often.
+const LONGEST_WRITE_PAUSE: Duration = Duration::from_mins(5);
+/// A node may notice a kill this long before its engine reports the exit.
+const KILL_MARGIN: Duration = Duration::from_secs(5);
 /// Begins the error of a task whose container a restart of Docker has removed.
 pub(super) const CONTAINER_LOST: &str = "No such container";
 /// The error of a task that Swarm calls complete. It holds only if the task's node reports failed health checks.
@@ -34,8 +38,7 @@ pub const KILLED: i64 = 137;
 pub struct Crash {
     pub task: String,
     pub node: String,
-    /// In Unix milliseconds.
-    pub time: u64,
+    pub time: UnixMillis,
     pub exit_code: i64,
     /// Docker's message, which can quote the command line.
     pub error: String,
@@ -50,7 +53,7 @@ pub struct Crash {
 pub struct Series {
     pub first: Crash,
     /// The time of the latest crash that was recorded.
-    pub last: u64,
+    pub last: UnixMillis,
     /// A long series has had more crashes than were counted.
     pub count: u64,
     /// The first kill of the series.
@@ -84,7 +87,7 @@ pub const MEMORY_KILLS: Fact<Vec<MemoryKill>> = Fact::json("memory_kills");
 #[serde(default)]
 pub struct MemoryKill {
     pub service: String,
-    pub time: u64,
+    pub time: UnixMillis,
     /// Docker sometimes misses the kernel's notice. It is then only known that Docker did not send the signal.
     pub is_confirmed: bool,
     /// The container's memory limit, in bytes.
@@ -95,13 +98,13 @@ pub struct MemoryKill {
 
 impl Crash {
     /// Reads a task as Docker lists it. `None` if the task has not ended within [`QUIET`], or was shut down.
-    pub fn read(task: &Task, node: &str, now: u64) -> Option<Self> {
+    pub fn read(task: &Task, node: &str, now: UnixMillis) -> Option<Self> {
         let time = task.since();
         let state = task.state();
         let has_crashed = matches!(state, TaskState::Failed | TaskState::Complete)
             && !task.container_id().is_empty()
             && !task.error().starts_with(CONTAINER_LOST);
-        (has_crashed && now.saturating_sub(time) < QUIET).then(|| Self {
+        (has_crashed && now - time < QUIET).then(|| Self {
             task: task.id().to_owned(),
             node: node.to_owned(),
             time,
@@ -151,8 +154,7 @@ impl Crashes {
     pub fn add(&mut self, mut crashes: Vec<Crash>) -> usize {
         crashes.sort_by_key(|crash| crash.time);
         if let (Some(series), Some(newest)) = (self.series.last(), crashes.last()) {
-            let pause =
-                (series.last.saturating_sub(series.first.time) / 10).min(LONGEST_WRITE_PAUSE);
+            let pause = ((series.last - series.first.time) / 10).min(LONGEST_WRITE_PAUSE);
             if newest.time < series.last + pause && newest.version == series.first.version {
                 return 0;
             }
@@ -185,7 +187,7 @@ impl Crashes {
     }
 
     /// The series that has recorded the crash at this time.
-    pub fn series_at(&mut self, time: u64) -> Option<&mut Series> {
+    pub fn series_at(&mut self, time: UnixMillis) -> Option<&mut Series> {
         let mut all = self.series.iter_mut();
         all.rfind(|series| (series.first.time..=series.last).contains(&time))
     }
@@ -245,9 +247,7 @@ pub(super) fn add_memory_kills(status: &ClusterStatus, findings: &mut Vec<Findin
     let mut kills = Vec::new();
     for member in &status.members {
         let reported = member.reported(MEMORY_KILLS).into_iter();
-        kills.extend(
-            reported.map(|kill| (status.time.saturating_sub(kill.time), &member.name, kill)),
-        );
+        kills.extend(reported.map(|kill| (status.time - kill.time, &member.name, kill)));
     }
     kills.retain(|(age, ..)| *age < QUIET);
     kills.sort_by_key(|(age, _, kill)| (kill.service.clone(), *age));
@@ -297,7 +297,7 @@ mod tests {
             let task = Task(
                 serde_json::json!({ "Status": { "State": "failed", "Err": error, "ContainerStatus": container } }),
             );
-            let crash = Crash::read(&task, "s1", 0);
+            let crash = Crash::read(&task, "s1", UnixMillis::ZERO);
             let counts =
                 crash.is_some_and(|crash| !crash.is_doubtful() || crash.is_confirmed(&[&causes]));
             assert_eq!(counts, has_crashed, "{task}");
@@ -311,7 +311,7 @@ mod tests {
     fn crash(seconds: u64, version: u32) -> Crash {
         Crash {
             task: format!("t{seconds}"),
-            time: seconds * 1000,
+            time: UnixMillis(seconds * 1000),
             version,
             ..Crash::default()
         }
@@ -361,14 +361,31 @@ mod tests {
         let mut crashes = Crashes::default();
         crashes.add(vec![crash(100, 1)]);
         assert_eq!(
-            crashes.add_kill("db", &[kill("web", 100_000), kill("db", 50_000)]),
+            crashes.add_kill(
+                "db",
+                &[
+                    kill("web", UnixMillis(100_000)),
+                    kill("db", UnixMillis(50_000))
+                ]
+            ),
             None
         );
-        assert!(crashes.add_kill("db", &[kill("db", 99_000)]).is_some());
-        assert_eq!(crashes.add_kill("db", &[kill("db", 200_000)]), None);
+        assert!(
+            crashes
+                .add_kill("db", &[kill("db", UnixMillis(99_000))])
+                .is_some()
+        );
+        assert_eq!(
+            crashes.add_kill("db", &[kill("db", UnixMillis(200_000))]),
+            None
+        );
 
-        let fact = serde_json::to_string(&[kill("db", QUIET), kill("web", QUIET), kill("old", 0)])
-            .unwrap();
+        let fact = serde_json::to_string(&[
+            kill("db", UnixMillis::ZERO + QUIET),
+            kill("web", UnixMillis::ZERO + QUIET),
+            kill("old", UnixMillis::ZERO),
+        ])
+        .unwrap();
         let node = MemberSummary {
             name: "s1".into(),
             report: [(MEMORY_KILLS.key.into(), fact)].into(),
@@ -376,7 +393,7 @@ mod tests {
         };
         let status = ClusterStatus {
             members: vec![node],
-            time: QUIET + 1,
+            time: UnixMillis::ZERO + QUIET + Duration::from_millis(1),
             ..ClusterStatus::default()
         };
         let mut findings = vec![Finding::fails(

@@ -87,11 +87,9 @@ fn copies(status: &ClusterStatus, server: &MemberSummary) -> Finding {
     let mib = server
         .reported(facts::IMAGES_MISSING_BYTES)
         .div_ceil(1 << 20);
-    finding
-        .since(status.time.saturating_sub(since))
-        .evidence(format!(
-            "The server still has to replicate {missing} layers and manifests, {mib} MiB."
-        ))
+    finding.since(status.time - since).evidence(format!(
+        "The server still has to replicate {missing} layers and manifests, {mib} MiB."
+    ))
 }
 
 fn bucket(status: &ClusterStatus) -> Option<Finding> {

@@ -1,10 +1,12 @@
 //! Warnings about the cluster's CA and its tokens.
 
+use std::time::Duration;
+
 use swarmer_core::model::{ClusterStatus, Finding, FindingCode, list};
 
 use crate::facts;
 
-const DAY: u64 = 86_400_000;
+const DAY: Duration = Duration::from_hours(24);
 
 /// The warning for a cluster with a deployer token, if some node lets all its containers write through the API.
 pub fn deployer_can_write(status: &ClusterStatus) -> Option<Finding> {
@@ -23,7 +25,7 @@ pub fn deployer_can_write(status: &ClusterStatus) -> Option<Finding> {
 pub(super) fn findings(status: &ClusterStatus) -> impl Iterator<Item = Finding> {
     let left = status
         .ca_expires
-        .map(|end| end.saturating_sub(status.time).div_ceil(DAY));
+        .map(|end| (end - status.time).as_millis().div_ceil(DAY.as_millis()));
     let ca = left.filter(|days| *days <= 365).map(|days| {
         let problem = match days {
             0 => "has expired".to_owned(),
@@ -53,6 +55,8 @@ pub(super) fn findings(status: &ClusterStatus) -> impl Iterator<Item = Finding> 
 
 #[cfg(test)]
 mod tests {
+    use swarmer_core::model::UnixMillis;
+
     use super::*;
 
     #[test]
@@ -83,8 +87,8 @@ mod tests {
             (401, Some("has expired")),
         ] {
             let status = ClusterStatus {
-                ca_expires: Some(400 * DAY),
-                time: day * DAY,
+                ca_expires: Some(UnixMillis::ZERO + 400 * DAY),
+                time: UnixMillis::ZERO + day * DAY,
                 ..ClusterStatus::default()
             };
             assert_eq!(

@@ -3,7 +3,9 @@
 
 use std::collections::BTreeSet;
 
-use swarmer_core::model::{ClusterStatus, Finding, FindingCode, FindingSubject, duration, list};
+use swarmer_core::model::{
+    ClusterStatus, Finding, FindingCode, FindingSubject, UnixMillis, duration, list,
+};
 
 use super::{replication, servers};
 use crate::stacks::stack_changes::name_in_file;
@@ -106,7 +108,7 @@ fn append(text: &mut String, sentence: &str) {
     *text = format!("{text} {sentence}").trim().to_owned();
 }
 
-fn describe_backups(volumes: &[&Summary], now: u64) -> String {
+fn describe_backups(volumes: &[&Summary], now: UnixMillis) -> String {
     let names = |has_backup: bool| {
         let found = volumes
             .iter()
@@ -118,7 +120,7 @@ fn describe_backups(volumes: &[&Summary], now: u64) -> String {
             .iter()
             .filter_map(|volume| Some(volume.newest.as_ref()?.time))
     };
-    let age = |time: u64| duration::age(now.saturating_sub(time));
+    let age = |time: UnixMillis| duration::age(now - time);
     let mut text = String::new();
     if let (Some(least), Some(most)) = (times().max().map(age), times().min().map(age)) {
         let ages = if least == most {
@@ -145,6 +147,8 @@ fn describe_backups(volumes: &[&Summary], now: u64) -> String {
 
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
     use crate::volumes::VOLUMES_PINNED;
     use serde_json::json;
     use swarmer_core::model::NodeId;
@@ -159,7 +163,7 @@ mod tests {
         let node = NodeId::from_u128(7);
         status.members[3].id = node;
         let volume = |name: &str, age: Option<u64>| {
-            let backup = |age| json!({ "time": status.time - age, "snapshot": "a", "paused": 0, "asked": false });
+            let backup = |age| json!({ "time": status.time - Duration::from_millis(age), "snapshot": "a", "paused": 0, "asked": false });
             json!({ "name": name, "home": "w1", "node": node, "services": [name], "newest": age.map(backup) })
         };
         let volumes = json!([

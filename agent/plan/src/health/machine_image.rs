@@ -29,7 +29,7 @@ fn invalid_user_data(member: &MemberSummary) -> Option<Finding> {
 }
 
 fn old_images(status: &ClusterStatus) -> Option<Finding> {
-    let oldest = (status.time / 1000).saturating_sub(MAX_AGE_DAYS * SECONDS_PER_DAY);
+    let oldest = (status.time.as_secs()).saturating_sub(MAX_AGE_DAYS * SECONDS_PER_DAY);
     let is_old = |member: &&MemberSummary| {
         let built = member.fact(facts::MACHINE_IMAGE_BUILT);
         is_alive(member) && built.is_some_and(|built| built < oldest)
@@ -47,13 +47,15 @@ fn old_images(status: &ClusterStatus) -> Option<Finding> {
 
 #[cfg(test)]
 mod tests {
+    use swarmer_core::model::UnixMillis;
+
     use super::super::tests::{report, whole};
     use super::*;
 
     #[test]
     fn one_warning_names_the_nodes_with_images_older_than_90_days() {
         let mut status = whole();
-        status.time = 100 * SECONDS_PER_DAY * 1000;
+        status.time = UnixMillis(100 * SECONDS_PER_DAY * 1000);
         for (index, day) in [(0, 9), (1, 10), (3, 1)] {
             let built = (day * SECONDS_PER_DAY).to_string();
             report(

@@ -1,16 +1,20 @@
 //! Clocks, certificates, firewalls and leftover drains of the reachable nodes.
 
+use std::time::Duration;
+
 use swarmer_core::model::duration::age;
-use swarmer_core::model::{ClusterStatus, Finding, FindingCode, MemberSummary, is_alive};
+use swarmer_core::model::{
+    ClusterStatus, Finding, FindingCode, MemberSummary, UnixMillis, is_alive,
+};
 
 use crate::facts;
 
-/// A larger clock offset causes a warning, in milliseconds.
-const CLOCK_WARNS: u64 = 5_000;
+/// A larger clock offset causes a warning.
+const CLOCK_WARNS: Duration = Duration::from_secs(5);
 /// With a larger offset, a node may reject new certificates as not yet valid.
-const CLOCK_FAILS: u64 = 60_000;
+const CLOCK_FAILS: Duration = Duration::from_mins(1);
 /// Certificates are valid for 72 h and renewed after 36 h.
-const CERTIFICATE_WARNS: u64 = 24 * 3_600_000;
+const CERTIFICATE_WARNS: Duration = Duration::from_hours(24);
 
 pub(super) fn findings(status: &ClusterStatus) -> Vec<Finding> {
     let usual = usual_clock(status);
@@ -40,7 +44,7 @@ fn usual_clock(status: &ClusterStatus) -> i64 {
 fn clock(member: &MemberSummary, usual: i64) -> Option<Finding> {
     let offset: i64 = member.fact(facts::CLOCK_OFFSET)?;
     let wrong = offset.saturating_sub(usual);
-    let by = wrong.unsigned_abs();
+    let by = Duration::from_millis(wrong.unsigned_abs());
     if by < CLOCK_WARNS {
         return None;
     }
@@ -61,8 +65,8 @@ fn clock(member: &MemberSummary, usual: i64) -> Option<Finding> {
 fn authority(status: &ClusterStatus) -> Option<Finding> {
     let mut begins = status.members.iter().filter(|member| is_alive(member));
     let begins: u64 = begins.find_map(|member| member.fact(facts::CA_BEGINS))?;
-    let left = begins.saturating_mul(1000).saturating_sub(status.time);
-    (left > 0 && status.time > 0).then(|| {
+    let left = UnixMillis::from_secs(begins) - status.time;
+    (!left.is_zero() && status.time > UnixMillis::ZERO).then(|| {
         let problem = format!("is not valid yet: it becomes valid in {}", age(left));
         Finding::warns(FindingCode::CaNotValidYet, "the cluster's CA", problem)
             .evidence("The clock of the machine that created the CA was ahead.")
@@ -85,18 +89,17 @@ fn firewall(member: &MemberSummary) -> Option<Finding> {
     })
 }
 
-/// `now`: Unix time in milliseconds.
-fn certificate(member: &MemberSummary, now: u64) -> Option<Finding> {
+fn certificate(member: &MemberSummary, now: UnixMillis) -> Option<Finding> {
     let expires: u64 = member.fact(facts::CERTIFICATE_EXPIRES)?;
-    let left = expires.saturating_mul(1000).saturating_sub(now);
-    if now == 0 || left >= CERTIFICATE_WARNS {
+    let left = UnixMillis::from_secs(expires) - now;
+    if now == UnixMillis::ZERO || left >= CERTIFICATE_WARNS {
         return None;
     }
     let next = format!(
         "Run `journalctl -u swarmer` on {} to see why renewal fails.",
         member.name
     );
-    Some(if left == 0 {
+    Some(if left == Duration::ZERO {
         Finding::fails(
             FindingCode::NodeCertificateExpired,
             &member.name,

@@ -1,22 +1,24 @@
 //! Findings about the off-site backup, and the line of `swarmer status` on backups. The findings are warnings, so
 //! they never block an upgrade.
 
-use swarmer_core::model::{ClusterStatus, Finding, FindingCode, duration};
+use std::time::Duration;
+
+use swarmer_core::model::{ClusterStatus, Finding, FindingCode, UnixMillis, duration};
 
 use crate::offsite::{Summary, summary};
 use crate::volumes::{Failure, pinned};
 
 const SUBJECT: &str = "the off-site backup";
 const RETRY: &str = "Fix the cause, then run `swarmer backup now`.";
-/// For how many milliseconds a repair is reported.
-const REPORTED_FOR: u64 = 24 * 3_600_000;
-/// A backup is late when this many milliseconds, or half of its interval, have passed since it was due.
-const GRACE: u64 = 10 * 60_000;
+/// For how long a repair is reported.
+const REPORTED_FOR: Duration = Duration::from_hours(24);
+/// A backup is late when this time, or half of its interval, has passed since it was due.
+const GRACE: Duration = Duration::from_mins(10);
 
 /// Describes where the backups are, and how old. Returns `None` if no server reports on them.
 pub fn backups_line(status: &ClusterStatus) -> Option<String> {
     let offsite = summary(status)?;
-    let age = |time: u64| duration::age(status.time.saturating_sub(time));
+    let age = |time: UnixMillis| duration::age(status.time - time);
     if !offsite.to.is_empty() {
         return Some(match offsite.newest {
             Some(time) => format!("off-site in {}, {} old", offsite.to, age(time)),
@@ -56,14 +58,14 @@ fn needs_repository() -> Finding {
     .next("Run `swarmer backup to URL` with an empty repository, or `swarmer backup off`.")
 }
 
-fn findings_of(offsite: &Summary, is_locked: bool, now: u64) -> Vec<Finding> {
+fn findings_of(offsite: &Summary, is_locked: bool, now: UnixMillis) -> Vec<Finding> {
     let health = &offsite.health;
     let warn = |code: FindingCode, problem: &str, failure: &Failure| {
         Finding::warns(code, SUBJECT, problem)
-            .since(now.saturating_sub(failure.time))
+            .since(now - failure.time)
             .evidence(format!("{}.", failure.why))
     };
-    let age = now.saturating_sub(offsite.newest.unwrap_or(offsite.since));
+    let age = now - offsite.newest.unwrap_or(offsite.since);
     let cost = match offsite.newest {
         Some(_) => format!(
             "The newest backup in {} is {} old.",
@@ -72,7 +74,8 @@ fn findings_of(offsite: &Summary, is_locked: bool, now: u64) -> Vec<Finding> {
         ),
         None => format!("There is no backup in {}.", offsite.to),
     };
-    let is_late = age > offsite.every.saturating_add(GRACE.max(offsite.every / 2));
+    let every = Duration::from_millis(offsite.every);
+    let is_late = age > every + GRACE.max(every / 2);
     let mut findings = Vec::new();
     findings.extend(match &health.failure {
         Some(failure) if health.taken_over => Some(
@@ -149,13 +152,13 @@ mod tests {
         let mut offsite = Summary {
             to: "/mnt/backup".to_owned(),
             every: 60 * MINUTE,
-            newest: Some(10 * MINUTE),
+            newest: Some(UnixMillis(10 * MINUTE)),
             ..Summary::default()
         };
         change(&mut offsite);
         let fact = serde_json::to_string(&offsite).unwrap();
         let mut status = ClusterStatus {
-            time: 100 * MINUTE,
+            time: UnixMillis(100 * MINUTE),
             members: vec![MemberSummary {
                 role: "server".into(),
                 report: [(OFFSITE_BACKUP.key.to_owned(), fact)].into(),
@@ -170,7 +173,10 @@ mod tests {
     fn fail(offsite: &mut Summary) {
         let why = "access denied".to_owned();
         offsite.newest = None;
-        offsite.health.failure = Some(Failure { time: 0, why });
+        offsite.health.failure = Some(Failure {
+            time: UnixMillis::ZERO,
+            why,
+        });
     }
 
     fn lose(offsite: &mut Summary) {
@@ -185,7 +191,7 @@ mod tests {
             (|_| {}, false, None),
             (|summary| *summary = Summary::default(), true, None),
             (
-                |summary| summary.newest = Some(9 * MINUTE),
+                |summary| summary.newest = Some(UnixMillis(9 * MINUTE)),
                 false,
                 Some("is late"),
             ),

@@ -1,12 +1,14 @@
 //! Findings about pinned volumes: lost owners, failed backups, and services that endanger the data.
 
+use std::time::Duration;
+
 use swarmer_core::model::{ClusterStatus, Finding, FindingCode, FindingSubject, list};
 
 use super::{replication, servers};
 use crate::facts;
 use crate::volumes::{BlockedCode, CopiedDirectory, Summary, VolumeJobKind, backup_health, pinned};
 
-const HOUR: u64 = 3_600_000;
+const HOUR: Duration = Duration::from_hours(1);
 
 pub(super) fn findings(status: &ClusterStatus) -> Vec<Finding> {
     let mut findings = Vec::new();
@@ -29,7 +31,7 @@ pub(super) fn findings(status: &ClusterStatus) -> Vec<Finding> {
         }
         // An operator's request is not retried, so its failure is reported for an hour.
         let failures = volume.failures.iter().filter(|(kind, failure)| {
-            **kind != VolumeJobKind::Backup && status.time.saturating_sub(failure.time) < HOUR
+            **kind != VolumeJobKind::Backup && status.time - failure.time < HOUR
         });
         findings.extend(failures.map(|(kind, failure)| {
             Finding::warns(
@@ -37,7 +39,7 @@ pub(super) fn findings(status: &ClusterStatus) -> Vec<Finding> {
                 subject.clone(),
                 format!("was not {}", kind.participle()),
             )
-            .since(status.time.saturating_sub(failure.time))
+            .since(status.time - failure.time)
             .evidence(format!("{}.", failure.why))
         }));
         if !volume.misuse.is_empty() {
@@ -85,7 +87,7 @@ fn unusable(status: &ClusterStatus, volume: &Summary, subject: &FindingSubject) 
             subject.clone(),
             format!("is unavailable: node {owner} is unreachable"),
         )
-        .since(member.since)
+        .since(Duration::from_millis(member.since))
         .caused_by(&servers::unreachable(status, member)),
         (None, _) if volume.node.is_some() => Finding::fails(
             FindingCode::VolumeNodeLeft,
@@ -159,9 +161,9 @@ fn unusable(status: &ClusterStatus, volume: &Summary, subject: &FindingSubject) 
 
 fn uncopied(status: &ClusterStatus, volume: &Summary, subject: &FindingSubject) -> Option<Finding> {
     let newest = volume.newest.as_ref().map(|copy| copy.time);
-    let age = status.time.saturating_sub(newest.unwrap_or(volume.since));
+    let age = status.time - newest.unwrap_or(volume.since);
     let failure = volume.failures.get(&VolumeJobKind::Backup);
-    let is_overdue = volume.every > 0 && age > volume.every.saturating_add(HOUR);
+    let is_overdue = volume.every > 0 && age > Duration::from_millis(volume.every) + HOUR;
     let finding = match (is_overdue, failure) {
         (true, _) => Finding::fails(
             FindingCode::VolumeBackupOverdue,

@@ -1,5 +1,7 @@
 //! Findings about replicated volumes that hang, would not survive their node, or cannot grow.
 
+use std::time::Duration;
+
 use swarmer_core::model::{
     ClusterStatus, Finding, FindingCode, FindingSubject, duration, is_alive, list,
 };
@@ -10,8 +12,8 @@ use crate::volumes::replication::{Replication, promotion_cost};
 
 /// A replica grows when it is 70% full, so one that is this full has failed to.
 const FILLING: u8 = 85;
-/// The failure of an operator's request is reported for this many milliseconds.
-const REPORTED: u64 = 3_600_000;
+/// The failure of an operator's request is reported for this long.
+const REPORTED: Duration = Duration::from_hours(1);
 
 /// A node that is unreachable may be in the middle of its reset.
 pub(super) fn stuck(
@@ -105,9 +107,7 @@ pub(super) fn findings(
                 None => finding,
             },
         );
-    } else if let Some(failure) =
-        failure.filter(|failure| status.time.saturating_sub(failure.time) < REPORTED)
-    {
+    } else if let Some(failure) = failure.filter(|failure| status.time - failure.time < REPORTED) {
         let finding = Finding::warns(
             FindingCode::VolumeReplicationFailed,
             subject.clone(),
@@ -115,7 +115,7 @@ pub(super) fn findings(
         );
         findings.push(
             finding
-                .since(status.time.saturating_sub(failure.time))
+                .since(status.time - failure.time)
                 .evidence(format!("{}.", failure.why)),
         );
     }

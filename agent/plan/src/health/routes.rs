@@ -1,6 +1,6 @@
 //! Findings about routes whose requests mostly fail or whose check fails, from the reports of all proxies.
 
-use swarmer_core::model::{ClusterStatus, Finding, FindingCode, is_alive};
+use swarmer_core::model::{ClusterStatus, Finding, FindingCode, UnixMillis, duration, is_alive};
 use swarmer_core::proxy::traffic::{Check, Traffic, TrafficBySite};
 
 use crate::facts;
@@ -68,7 +68,7 @@ fn failed_check(traffic: &Traffic) -> Option<Finding> {
     Some(finding)
 }
 
-fn finding(traffic: &Traffic, now: u64) -> Finding {
+fn finding(traffic: &Traffic, now: UnixMillis) -> Finding {
     let service = &traffic.service;
     let (failures, successes) = outcomes(traffic);
     let all = failures.saturating_add(successes);
@@ -86,7 +86,9 @@ fn finding(traffic: &Traffic, now: u64) -> Finding {
             "Run `swarmer logs {service}` to see why, and check the services that it depends on."
         ))
         .set_apart(true);
-    finding.since = traffic.failing_since.map(|since| now.saturating_sub(since));
+    finding.since = traffic
+        .failing_since
+        .map(|since| duration::millis(now - since));
     finding
 }
 

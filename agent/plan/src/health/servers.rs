@@ -1,5 +1,7 @@
 //! Findings about the leader, the voters, and unreachable nodes.
 
+use std::time::Duration;
+
 use swarmer_core::model::duration::{NEVER, age};
 use swarmer_core::model::{
     CheckStatus, ClusterStatus, Finding, FindingCode, FindingSubject, Lenient, MemberStatus,
@@ -56,7 +58,7 @@ pub(super) fn no_leader(status: &ClusterStatus) -> Option<Finding> {
     );
     let finding = match status.leader_contact {
         NEVER => finding,
-        contact => finding.since(contact),
+        contact => finding.since(Duration::from_millis(contact)),
     };
     let finding = finding.cost("Nothing can be written. Each node still answers DNS queries and `?stale` reads from its last known state.");
     if let Some(evidence) = slow_servers::explain_no_leader(status) {
@@ -109,7 +111,7 @@ fn unreachable_node(member: &MemberSummary) -> Finding {
         );
     }
     let finding = Finding::fails(FindingCode::NodeUnreachable, &member.name, "is unreachable")
-        .since(member.since)
+        .since(Duration::from_millis(member.since))
         .evidence(evidence)
         .steps([
             "Restart the machine.".to_owned(),
@@ -141,7 +143,7 @@ fn unreachable_workers(status: &ClusterStatus) -> Vec<Finding> {
             format!("{} workers", workers.len()),
             "are unreachable",
         )
-        .since(since.unwrap_or_default())
+        .since(Duration::from_millis(since.unwrap_or_default()))
         .evidence(format!(
             "{} have stopped renewing their leases, so their services were removed from DNS.",
             list(&names)
@@ -217,7 +219,7 @@ fn not_serving(member: &MemberSummary) -> Option<Finding> {
     if member.status == MemberStatus::Leaving {
         let name = &member.name;
         let finding = Finding::warns(FindingCode::NodeLeaving, name, "is leaving the cluster")
-            .since(member.since);
+            .since(Duration::from_millis(member.since));
         let waiting = member.reported(facts::STOPPING_CONTAINERS);
         if waiting.is_empty() {
             return Some(finding);
@@ -244,12 +246,13 @@ fn not_serving(member: &MemberSummary) -> Option<Finding> {
         return Some(finding);
     }
     (member.health != Some(Lenient::Known(CheckStatus::Passing))).then(|| {
-        Finding::fails(FindingCode::NodeStarting, &member.name, "is starting").since(member.since)
+        Finding::fails(FindingCode::NodeStarting, &member.name, "is starting")
+            .since(Duration::from_millis(member.since))
     })
 }
 
 fn flapping(member: &MemberSummary) -> Option<Finding> {
-    let left = age(member.proving?);
+    let left = age(Duration::from_millis(member.proving?));
     let finding = Finding::fails(
         FindingCode::NodeFlapping,
         &member.name,

@@ -7,17 +7,19 @@ mod slot;
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use crate::spec::task::TaskState;
 use serde::{Deserialize, Serialize};
 
 use super::ExitKind;
 use slot::{Slot, SlotState};
+use swarmer_core::model::UnixMillis;
 
 /// A crash loop is a finding after this many exits. Two exits may be two reboots.
 const REPORTED_EXITS: usize = 3;
-/// For this many milliseconds after a task has started, the failed requests may be those of its predecessor.
-const REQUESTS_GRACE: u64 = 30_000;
+/// For this long after a task has started, the failed requests may be those of its predecessor.
+const REQUESTS_GRACE: Duration = Duration::from_secs(30);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
@@ -69,10 +71,9 @@ pub struct Task {
     pub desired_state: String,
     /// Whether the task belongs to the service's current version, or to a job's current run.
     pub up_to_date: bool,
-    /// In Unix milliseconds.
-    pub created: u64,
-    /// When the task entered its state, in Unix milliseconds.
-    pub since: u64,
+    pub created: UnixMillis,
+    /// When the task entered its state.
+    pub since: UnixMillis,
     pub image: String,
     /// The task needs a pinned volume, whose node gets its label only after the task was created.
     pub is_pinned: bool,
@@ -211,10 +212,9 @@ impl Service {
         self.tasks.iter().filter(is_counted).count() as u64
     }
 
-    /// `now` is in Unix milliseconds.
-    pub fn verdict(&self, now: u64) -> Verdict {
-        let is_new =
-            |task: &Task| task.is_available() && now.saturating_sub(task.since) < REQUESTS_GRACE;
+    /// `now` is.
+    pub fn verdict(&self, now: UnixMillis) -> Verdict {
+        let is_new = |task: &Task| task.is_available() && now - task.since < REQUESTS_GRACE;
         let (health, reason) = match (self.decide(now), &self.failing_requests) {
             ((Health::Healthy, _), Some(problem)) if self.tasks.iter().any(is_new) => (
                 Health::Starting,
@@ -231,7 +231,7 @@ impl Service {
     }
 
     /// How the containers of a service have failed, if that makes the service fail.
-    pub fn exit_kind(&self, now: u64) -> Option<ExitKind> {
+    pub fn exit_kind(&self, now: UnixMillis) -> Option<ExitKind> {
         let kind = |slot: &Slot<'_>| {
             if self.mode.is_job() {
                 let has_failed = matches!(slot.job_state(now), SlotState::Failing(_));
@@ -259,7 +259,7 @@ impl Service {
         task.up_to_date && !task.is_wanted() && is_unfinished && is_needed
     }
 
-    fn decide(&self, now: u64) -> (Health, Option<String>) {
+    fn decide(&self, now: UnixMillis) -> (Health, Option<String>) {
         let slots = self.slots();
         let mut running = 0_u64;
         let mut completed = 0_u64;

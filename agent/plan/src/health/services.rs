@@ -1,7 +1,7 @@
 //! Services whose checks fail.
 
 use swarmer_core::model::{
-    ClusterStatus, FailingInstance, FailingService, Finding, FindingCode, list,
+    ClusterStatus, FailingInstance, FailingService, Finding, FindingCode, UnixMillis, list,
 };
 
 use super::servers;
@@ -34,7 +34,7 @@ pub(super) fn findings(status: &ClusterStatus) -> Vec<Finding> {
 }
 
 /// `begun`: what the leader says of it, `Some(None)` while it has only just noticed.
-fn finding(service: &FailingService, now: u64, begun: Option<Option<&Begun>>) -> Finding {
+fn finding(service: &FailingService, now: UnixMillis, begun: Option<Option<&Begun>>) -> Finding {
     let name = &service.name;
     let mut nodes: Vec<&str> = service.failing.iter().map(|at| at.node.as_str()).collect();
     nodes.dedup();
@@ -71,7 +71,7 @@ fn finding(service: &FailingService, now: u64, begun: Option<Option<&Begun>>) ->
         ))
         .set_apart(begun.is_none_or(|begun| begun.is_some() && after.is_none()));
     match begun.flatten() {
-        Some(begun) => finding.since(now.saturating_sub(begun.since)),
+        Some(begun) => finding.since(now - begun.since),
         None => finding,
     }
 }

@@ -5,7 +5,6 @@ use std::collections::BTreeMap;
 use swarmer_core::model::{ClusterStatus, Finding, FindingCode, is_alive, list};
 
 use crate::daemon_json::{Obstacle, PATH, RUNTIME, RUNTIME_WRAPPER, START_GUARD_MISSING};
-use crate::problem_code::ProblemCode;
 use crate::volumes::pinned;
 
 /// Nodes with the same cause share a finding.

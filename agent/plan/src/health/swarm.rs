@@ -1,6 +1,7 @@
 //! The Docker Engines, and the Swarm that they form.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use swarmer_core::model::{
     ClusterStatus, Finding, FindingCode, FindingSubject, MemberSummary, Role, is_alive, list,
@@ -11,10 +12,10 @@ use crate::facts;
 use crate::spec::swarm::{EngineRole, host};
 use crate::swarm::Waiting;
 
-/// The milliseconds that the servers get to replicate a new snapshot of the Swarm's state.
-const COPY_TAKES: u64 = 60_000;
-/// The milliseconds for which a server may fail to take a snapshot before that is reported.
-const COPY_FAILS: u64 = 300_000;
+/// The time that the servers get to replicate a new snapshot of the Swarm's state.
+const COPY_TAKES: Duration = Duration::from_mins(1);
+/// The time for which a server may fail to take a snapshot before that is reported.
+const COPY_FAILS: Duration = Duration::from_mins(5);
 
 pub(super) fn findings(status: &ClusterStatus) -> Vec<Finding> {
     let alive = || status.members.iter().filter(|member| is_heard(member));
@@ -102,7 +103,7 @@ fn copies(status: &ClusterStatus) -> Option<Finding> {
         .clone()
         .filter(|server| !newest.is_empty() && server.reported(facts::SWARM_COPY) == newest);
     let having = having.count();
-    if having >= servers.count().min(2) || status.time.saturating_sub(made) < COPY_TAKES {
+    if having >= servers.count().min(2) || status.time - made < COPY_TAKES {
         return None;
     }
     let (code, problem) = match having {
@@ -130,9 +131,9 @@ fn not_copied(status: &ClusterStatus) -> Option<Finding> {
         .as_ref()
         .map(|(digest, _)| digest.as_str());
     let mut failing = status.members.iter().filter_map(|server| {
-        let since: u64 = server.fact(facts::SWARM_NOT_COPIED)?;
+        let since = server.fact(facts::SWARM_NOT_COPIED)?;
         let has_newest = Some(server.reported(facts::SWARM_COPY).as_str()) == newest;
-        has_newest.then_some((server, status.time.saturating_sub(since)))
+        has_newest.then_some((server, status.time - since))
     });
     let (server, since) = failing.find(|(_, since)| *since >= COPY_FAILS)?;
     Some(

@@ -1,7 +1,9 @@
 use crate::facts;
 use crate::services::failures::SERVICES_FAIL;
 use crate::volumes::local::LOCAL_VOLUMES;
-use swarmer_core::model::{Amount, Amounts, Fact, FailingInstance, FailingService, SwarmSummary};
+use swarmer_core::model::{
+    Amount, Amounts, Fact, FailingInstance, FailingService, SwarmSummary, UnixMillis,
+};
 
 use super::*;
 
@@ -47,11 +49,11 @@ pub(super) fn whole() -> ClusterStatus {
             member("w2", "worker"),
         ],
         swarm: SwarmSummary {
-            copy: Some(("d".into(), NOW - 100_000)),
+            copy: Some(("d".into(), UnixMillis(NOW - 100_000))),
             ..SwarmSummary::default()
         },
         limits: Amounts::LIMITS,
-        time: NOW,
+        time: UnixMillis(NOW),
         ..ClusterStatus::default()
     }
 }
@@ -402,10 +404,14 @@ fn a_server_without_all_images_is_not_whole() {
     for (fact, text) in [
         (facts::IMAGES_MISSING, "3"),
         (facts::IMAGES_MISSING_BYTES, "5000000"),
-        (facts::IMAGES_MISSING_SINCE, "999999999000"),
     ] {
         report(&mut status.members[2], fact, text);
     }
+    report(
+        &mut status.members[2],
+        facts::IMAGES_MISSING_SINCE,
+        "999999999000",
+    );
     let finding = findings(&status).remove(0);
     assert_eq!(finding.since, Some(1000));
     assert!(

@@ -2,7 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use swarmer_core::model::{ClusterStatus, Finding, FindingCode, MemberSummary, is_alive, list};
+use swarmer_core::model::{
+    ClusterStatus, Finding, FindingCode, MemberSummary, UnixMillis, is_alive, list,
+};
 
 use crate::facts;
 use crate::volumes::local::{InUse, in_use, places};
@@ -49,10 +51,10 @@ fn without_data(
             engine_name(old.node)
         ),
     };
-    let made = volume.here.volume.made.saturating_mul(1000);
+    let made = UnixMillis::from_secs(volume.here.volume.made);
     Some(
         Finding::fails(FindingCode::ServiceWithoutData, service, format!("runs on {here} without its data"))
-            .since(status.time.saturating_sub(made))
+            .since(status.time - made)
             .evidence(format!(
                 "The service started on {here} with an empty volume {name}. The volume with the data is on {there}."
             ))

@@ -1,4 +1,4 @@
-use swarmer_core::model::{NodeId, Operator};
+use swarmer_core::model::{NodeId, Operator, UnixMillis};
 
 use super::*;
 use crate::deploys::{Deploy, Progress};
@@ -79,7 +79,7 @@ fn stack(spec: Spec) -> Stack {
 fn history(images: &[String]) -> History {
     let deploy = |image: &String| Deploy {
         number: 1,
-        begun: 0,
+        begun: UnixMillis::ZERO,
         by: String::new(),
         operator: Operator::Root,
         back_to: None,

@@ -1,6 +1,8 @@
 //! The findings about scheduled jobs. Servers report them as a fact, because workers have no copy of the jobs.
 
-use swarmer_core::model::{ClusterStatus, Finding, FindingCode, FindingSubject};
+use swarmer_core::model::{
+    ClusterStatus, Finding, FindingCode, FindingSubject, UnixMillis, duration,
+};
 use swarmer_core::state::State;
 
 use super::records::{Job, Run, RunState, all};
@@ -13,18 +15,18 @@ const REPORTED: usize = 50;
 const SKIPPED_BEFORE_WARNING: u64 = 3;
 
 /// What is wrong with a job. The subject and the problem stay the same from run to run.
-pub fn finding(name: &str, job: &Job, now: u64) -> Option<Finding> {
+pub fn finding(name: &str, job: &Job, now: UnixMillis) -> Option<Finding> {
     let (finding, began) = problem(name, job)?;
     Some(with_age(finding, began, now))
 }
 
-fn with_age(mut finding: Finding, began: Option<u64>, now: u64) -> Finding {
-    finding.since = began.map(|began| now.saturating_sub(began));
+fn with_age(mut finding: Finding, began: Option<UnixMillis>, now: UnixMillis) -> Finding {
+    finding.since = began.map(|began| duration::millis(now - began));
     finding
 }
 
 /// The finding without its age, and the time at which its problem began.
-fn problem(name: &str, job: &Job) -> Option<(Finding, Option<u64>)> {
+fn problem(name: &str, job: &Job) -> Option<(Finding, Option<UnixMillis>)> {
     let subject = FindingSubject::Job(name.to_owned());
     let (finding, began) = if job.is_removed || job.is_paused || job.is_stopped {
         return None;
@@ -85,7 +87,7 @@ fn failure(job: &Job, run: &Run) -> String {
 }
 
 /// The value of the fact [`facts::JOB_FINDINGS`].
-pub fn report(state: &State) -> Vec<(Finding, Option<u64>)> {
+pub fn report(state: &State) -> Vec<(Finding, Option<UnixMillis>)> {
     let mut problems: Vec<_> = all(state)
         .filter_map(|(name, job)| problem(&name, &job))
         .collect();

@@ -1,6 +1,7 @@
-//! What the cluster stores about each scheduled job. All times are Unix milliseconds.
+//! What the cluster stores about each scheduled job.
 
 use serde::{Deserialize, Serialize};
+use swarmer_core::model::UnixMillis;
 use swarmer_core::state::{Record, State};
 
 use super::run_spec::service_name;
@@ -33,7 +34,7 @@ pub struct Job {
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub is_stopped: bool,
     /// Due times up to this time have been handled.
-    pub handled_until: u64,
+    pub handled_until: UnixMillis,
     /// The oldest first.
     pub runs: Vec<Run>,
 }
@@ -48,9 +49,9 @@ pub struct Run {
     /// The only Swarm service that may be started for this run (rule J1).
     pub service_id: Option<String>,
     /// For a manual run, the time of the request.
-    pub due: u64,
+    pub due: UnixMillis,
     /// When the run was added to the history. This is long after `due` if the run makes up for an outage.
-    pub created: u64,
+    pub created: UnixMillis,
     /// The clock has since been set back to long before `due`.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub was_early: bool,
@@ -61,10 +62,10 @@ pub struct Run {
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub was_stopped: bool,
     /// When the run's task was created. The timeout counts from this time.
-    pub started: Option<u64>,
+    pub started: Option<UnixMillis>,
     /// In milliseconds. It is fixed at the start, so that a deploy cannot stop the run.
     pub timeout: Option<u64>,
-    pub ended: Option<u64>,
+    pub ended: Option<UnixMillis>,
     pub exit_code: Option<i64>,
     /// The name of the node.
     pub node: Option<String>,
@@ -180,7 +181,7 @@ impl Run {
         }
     }
 
-    pub(super) fn new(job: &str, id: String, due: u64, now: u64) -> Self {
+    pub(super) fn new(job: &str, id: String, due: UnixMillis, now: UnixMillis) -> Self {
         Self {
             service: service_name(job, &id),
             id,
@@ -195,7 +196,7 @@ impl Run {
         self.message = (!message.is_empty()).then(|| message.to_owned());
     }
 
-    pub(super) fn end(&mut self, state: RunState, message: &str, now: u64) {
+    pub(super) fn end(&mut self, state: RunState, message: &str, now: UnixMillis) {
         self.state = state;
         self.ended = Some(now);
         self.set_message(message);
@@ -204,7 +205,7 @@ impl Run {
 
 impl Job {
     /// The next due time, or `None` if the job is not scheduled.
-    pub fn next_due(&self, now: u64) -> Option<u64> {
+    pub fn next_due(&self, now: UnixMillis) -> Option<UnixMillis> {
         if self.is_removed || self.error.is_some() || self.is_paused || self.is_stopped {
             return None;
         }
@@ -228,12 +229,17 @@ impl Job {
     }
 
     /// Formats a time in the job's time zone, such as `2026-12-27 03:00 CET`.
-    pub fn local_time(&self, time: u64) -> String {
+    pub fn local_time(&self, time: UnixMillis) -> String {
         self.settings.local_time(time)
     }
 
     /// Adds a manual run, which the scheduler then starts. A repeated request returns the same run.
-    pub fn request_run(&mut self, name: &str, request: &str, now: u64) -> Result<Run, Refusal> {
+    pub fn request_run(
+        &mut self,
+        name: &str,
+        request: &str,
+        now: UnixMillis,
+    ) -> Result<Run, Refusal> {
         let request = &request[..request.floor_char_boundary(LONGEST_REQUEST)];
         let mut runs = self.runs.iter();
         if let Some(run) = runs.find(|run| run.request.as_deref() == Some(request)) {
@@ -260,14 +266,14 @@ impl Job {
     }
 
     /// Ends the pending or running run as failed. Returns whether there was one.
-    pub fn fail_active(&mut self, message: &str, now: u64) -> bool {
+    pub fn fail_active(&mut self, message: &str, now: UnixMillis) -> bool {
         let run = self.active_mut();
         run.map(|run| run.end(RunState::Failed, message, now))
             .is_some()
     }
 
     /// Ends this run, unless it has ended. The scheduler then removes its service.
-    pub fn stop_run(&mut self, id: &str, now: u64) {
+    pub fn stop_run(&mut self, id: &str, now: UnixMillis) {
         if let Some(run) = self.active_mut().filter(|run| run.id == id) {
             run.was_stopped = true;
             run.end(RunState::Failed, "it was stopped on request", now);
@@ -275,7 +281,7 @@ impl Job {
     }
 
     /// The due times that have passed during a pause are not made up.
-    pub fn set_paused(&mut self, is_paused: bool, now: u64) {
+    pub fn set_paused(&mut self, is_paused: bool, now: UnixMillis) {
         if self.is_paused && !is_paused {
             self.handled_until = now;
         }

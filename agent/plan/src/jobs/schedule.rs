@@ -1,4 +1,4 @@
-//! The settings of a scheduled job, and its due times. All times are Unix milliseconds.
+//! The settings of a scheduled job, and its due times.
 
 use std::time::Duration;
 
@@ -7,7 +7,7 @@ use croner::parser::{CronParser, FixedTimeRule, Seconds, Year};
 use jiff::tz::TimeZone;
 use jiff::{Timestamp, ZonedDateTime};
 use serde::{Deserialize, Serialize};
-use swarmer_core::model::duration;
+use swarmer_core::model::{UnixMillis, duration};
 
 use crate::spec::Spec;
 use crate::spec::job_labels::{CRON_LABEL, TIME_ZONE_LABEL, TIMEOUT_LABEL};
@@ -47,7 +47,7 @@ impl Settings {
     /// The error names the invalid label, and says what to write instead.
     pub(super) fn validate(&self) -> Result<(), String> {
         self.timeout()?;
-        match self.schedule()?.next_after(0) {
+        match self.schedule()?.next_after(UnixMillis::ZERO) {
             Some(_) => Ok(()),
             None => Err(format!(
                 "{CRON_LABEL}: {:?} is never due, because that date does not exist",
@@ -108,14 +108,14 @@ impl Settings {
     }
 
     /// Formats a time in the job's time zone, such as `2026-12-27 03:00 CET`.
-    pub(super) fn local_time(&self, time: u64) -> String {
+    pub(super) fn local_time(&self, time: UnixMillis) -> String {
         let zone = self.zone().unwrap_or(TimeZone::UTC);
         format_time(time, &zone, "%Y-%m-%d %H:%M %Z")
     }
 }
 
 impl Schedule {
-    pub(super) fn next_after(&self, time: u64) -> Option<u64> {
+    pub(super) fn next_after(&self, time: UnixMillis) -> Option<UnixMillis> {
         let next = self
             .cron
             .find_next_occurrence(&zoned(time, &self.zone)?, false);
@@ -123,7 +123,7 @@ impl Schedule {
     }
 
     /// The last due time that is later than `after`, and not later than `now`.
-    pub(super) fn last_between(&self, after: u64, now: u64) -> Option<u64> {
+    pub(super) fn last_between(&self, after: UnixMillis, now: UnixMillis) -> Option<UnixMillis> {
         let first = self.next_after(after).filter(|first| *first <= now)?;
         let last = self
             .cron
@@ -134,19 +134,21 @@ impl Schedule {
 }
 
 /// The ID of the run for a due time: its minute in UTC, which daylight saving time never repeats.
-pub(super) fn run_id(due: u64) -> String {
+pub(super) fn run_id(due: UnixMillis) -> String {
     format_time(due, &TimeZone::UTC, "%Y%m%d%H%M")
 }
 
-fn format_time(time: u64, zone: &TimeZone, format: &str) -> String {
+fn format_time(time: UnixMillis, zone: &TimeZone, format: &str) -> String {
     zoned(time, zone).map_or_else(String::new, |time| time.strftime(format).to_string())
 }
 
-fn zoned(time: u64, zone: &TimeZone) -> Option<ZonedDateTime> {
-    let time = Timestamp::from_second(i64::try_from(time / 1000).ok()?).ok()?;
+fn zoned(time: UnixMillis, zone: &TimeZone) -> Option<ZonedDateTime> {
+    let time = Timestamp::from_second(i64::try_from(time.as_secs()).ok()?).ok()?;
     Some(ZonedDateTime::new(time, zone.clone()))
 }
 
-fn unix_millis(time: &ZonedDateTime) -> Option<u64> {
-    u64::try_from(time.timestamp().as_millisecond()).ok()
+fn unix_millis(time: &ZonedDateTime) -> Option<UnixMillis> {
+    u64::try_from(time.timestamp().as_millisecond())
+        .ok()
+        .map(UnixMillis)
 }

@@ -1,4 +1,4 @@
-//! Decides the next step of one job. All times are Unix milliseconds.
+//! Decides the next step of one job.
 //!
 //! The changed [`Job`] must be stored with a compare-and-set before the action is taken. A step can then be repeated
 //! or abandoned at any point, by any server.
@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use serde_json::Value;
-use swarmer_core::model::duration;
+use swarmer_core::model::{UnixMillis, duration};
 
 use super::records::{Job, Run, RunState};
 use super::run_spec::{is_enabled, job_of};
@@ -22,21 +22,20 @@ use crate::spec::views::find_service;
 use crate::spec::{Node, Service, Spec, Task};
 use crate::volumes::{VolumeJobKind, VolumeRequest, Volumes};
 
-const MINUTE: u64 = 60_000;
 /// A run fails if no node has accepted it after this long. It would otherwise block all later runs.
-const LONGEST_WAIT: u64 = 10 * MINUTE;
+const LONGEST_WAIT: Duration = Duration::from_mins(10);
 /// A run fails when its node has been down for this long. Swarm itself would wait for a day.
-const LONGEST_DOWN: u64 = MINUTE;
+const LONGEST_DOWN: Duration = Duration::from_mins(1);
 /// A schedule is in force since its template was written, but at most this long before the scheduler has seen it.
-const LONGEST_UNSEEN: u64 = 5 * MINUTE;
+const LONGEST_UNSEEN: Duration = Duration::from_mins(5);
 /// A run that started this long before its due time, because the clock was ahead, does not count for that time.
-const VERY_EARLY: u64 = 60 * MINUTE;
+const VERY_EARLY: Duration = Duration::from_hours(1);
 /// Such a run is repeated only up to this long after the time that the wrong clock showed. A later claim may come from
 /// a clock that was wrongly set back, and has been corrected.
-const LATEST_REPEAT: u64 = 5 * MINUTE;
+const LATEST_REPEAT: Duration = Duration::from_mins(5);
 /// Docker's default time between the stop signal and SIGKILL.
-const DEFAULT_GRACE: u64 = 10_000;
-const AFTER_GRACE: u64 = 2000;
+const DEFAULT_GRACE: Duration = Duration::from_secs(10);
+const AFTER_GRACE: Duration = Duration::from_secs(2);
 
 /// The Swarm's objects, as Docker lists them. They must have been read after the jobs' records.
 #[derive(Clone, Debug, Default)]
@@ -90,8 +89,9 @@ impl Observation {
     }
 
     fn service(&self, job: &str, run: &Run) -> Option<&Service> {
-        let mut all = self.runs.iter();
-        all.find(|service| job_of(service.spec()) == Some(job) && is_service_of(run, service))
+        self.runs
+            .iter()
+            .find(|service| job_of(service.spec()) == Some(job) && is_service_of(run, service))
     }
 
     /// Only the first task counts, because a new Swarm leader may replace a failed task.
@@ -118,7 +118,12 @@ pub fn is_obsolete(service: &Service, job: Option<&Job>) -> bool {
 }
 
 /// `stored` is `None` for a template that has no record yet.
-pub fn step<'a>(name: &str, stored: Option<&Job>, swarm: &'a Observation, now: u64) -> Step<'a> {
+pub fn step<'a>(
+    name: &str,
+    stored: Option<&Job>,
+    swarm: &'a Observation,
+    now: UnixMillis,
+) -> Step<'a> {
     let mut job = stored.cloned().unwrap_or_default();
     let template = swarm.template(name);
     job.is_removed = template.is_none();
@@ -137,7 +142,7 @@ pub fn step<'a>(name: &str, stored: Option<&Job>, swarm: &'a Observation, now: u
     }
 }
 
-fn adopt_template(name: &str, job: &mut Job, template: &Service, now: u64) {
+fn adopt_template(name: &str, job: &mut Job, template: &Service, now: UnixMillis) {
     let spec = template.spec();
     let settings = Settings::of(spec);
     let error = template::error(name, spec);
@@ -146,7 +151,7 @@ fn adopt_template(name: &str, job: &mut Job, template: &Service, now: u64) {
     // A deploy starts no run, so the earlier due times of a new schedule are not made up.
     if !is_same || job.error.is_some() && error.is_none() || job.is_stopped && !spec.is_stopped() {
         let written = template.updated();
-        job.handled_until = written.clamp(now.saturating_sub(LONGEST_UNSEEN), now);
+        job.handled_until = written.clamp(now - LONGEST_UNSEEN, now);
     }
     let stack = spec.stack().map(str::to_owned);
     // Stacks `shop` and `shop_eu` can give a service the same name, and must not see each other's runs.
@@ -161,10 +166,10 @@ fn adopt_template(name: &str, job: &mut Job, template: &Service, now: u64) {
 }
 
 /// After the clock was set back, neither the schedule nor a timeout waits for the clock to catch up.
-fn follow_clock(job: &mut Job, now: u64) {
+fn follow_clock(job: &mut Job, now: UnixMillis) {
     job.handled_until = job.handled_until.min(now);
     for run in &mut job.runs {
-        run.was_early |= run.due.saturating_sub(now) > VERY_EARLY;
+        run.was_early |= run.due - now > VERY_EARLY;
     }
     if let Some(run) = job.active_mut() {
         run.started = run.started.map(|started| started.min(now));
@@ -172,7 +177,7 @@ fn follow_clock(job: &mut Job, now: u64) {
 }
 
 /// Adds a run for the last due time that has passed. Earlier ones were missed in an outage, and are dropped.
-fn claim_due_time(name: &str, job: &mut Job, now: u64) {
+fn claim_due_time(name: &str, job: &mut Job, now: UnixMillis) {
     if job.is_removed || job.error.is_some() || job.is_paused || job.is_stopped {
         return;
     }
@@ -185,7 +190,7 @@ fn claim_due_time(name: &str, job: &mut Job, now: u64) {
     let mut run = Run::new(name, run_id(due), due, now);
     // A due time comes a second time if the clock was set back, or if the previous leader's clock was ahead.
     let is_same = |other: &Run| {
-        let was_premature = other.was_early && now.saturating_sub(other.created) < LATEST_REPEAT;
+        let was_premature = other.was_early && now - other.created < LATEST_REPEAT;
         other.id == run.id && !(was_premature && other.state.has_ended())
     };
     if job.runs.iter().any(is_same) {
@@ -204,7 +209,7 @@ fn start_run<'a>(
     name: &str,
     job: &mut Job,
     swarm: &'a Observation,
-    now: u64,
+    now: UnixMillis,
 ) -> Option<Action<'a>> {
     let interrupted = job.runs.iter();
     let interrupted = interrupted.filter(|run| run.state == RunState::TimedOut || run.was_stopped);
@@ -222,7 +227,7 @@ fn start_run<'a>(
         let template = swarm.template(name)?.spec();
         // The container of a run that was stopped gets its grace period before the next one starts.
         let grace = template.container().stop_grace_period();
-        let grace = grace.map_or(DEFAULT_GRACE, |nanos| nanos / 1_000_000) + AFTER_GRACE;
+        let grace = grace.map_or(DEFAULT_GRACE, Duration::from_nanos) + AFTER_GRACE;
         if stopped.is_some_and(|stopped| now.abs_diff(stopped) < grace) {
             return None;
         }
@@ -235,7 +240,7 @@ fn start_run<'a>(
 }
 
 /// Updates the active run from its service and its task.
-fn follow_run(name: &str, job: &mut Job, swarm: &Observation, now: u64) -> Option<Ended> {
+fn follow_run(name: &str, job: &mut Job, swarm: &Observation, now: UnixMillis) -> Option<Ended> {
     let is_removed = job.is_removed;
     let run = job.active_mut()?;
     let mut readable = None;
@@ -243,10 +248,12 @@ fn follow_run(name: &str, job: &mut Job, swarm: &Observation, now: u64) -> Optio
         Some(service) if run.started.is_some() || is_enabled(service.spec()) => {
             let task = swarm.task(service).unwrap_or(Task::MISSING);
             let first_seen = swarm_time(&task["CreatedAt"], run.created, now);
-            let elapsed = now.saturating_sub(*run.started.get_or_insert(first_seen));
+            let elapsed = now - *run.started.get_or_insert(first_seen);
             let node = swarm.node(task);
             follow_task(run, task, node, elapsed, now);
-            let exceeded = run.timeout.filter(|timeout| elapsed >= *timeout);
+            let exceeded = run
+                .timeout
+                .filter(|timeout| elapsed >= Duration::from_millis(*timeout));
             if let Some(timeout) = exceeded
                 && !run.state.has_ended()
             {
@@ -277,7 +284,7 @@ fn follow_run(name: &str, job: &mut Job, swarm: &Observation, now: u64) -> Optio
 
 /// A time that Swarm has recorded, which differs from `now` if no scheduler was watching. An implausible one is
 /// ignored, because it comes from another node's clock.
-fn swarm_time(timestamp: &Value, earliest: u64, now: u64) -> u64 {
+fn swarm_time(timestamp: &Value, earliest: UnixMillis, now: UnixMillis) -> UnixMillis {
     let time = Some(unix_millis(timestamp));
     time.filter(|time| (earliest..=now).contains(time))
         .unwrap_or(now)
@@ -288,7 +295,13 @@ fn is_down(node: Option<&Node>) -> bool {
 }
 
 /// `task` is null if the service has none. `elapsed` counts from the run's start.
-fn follow_task(run: &mut Run, task: &Task, node: Option<&Node>, elapsed: u64, now: u64) {
+fn follow_task(
+    run: &mut Run,
+    task: &Task,
+    node: Option<&Node>,
+    elapsed: Duration,
+    now: UnixMillis,
+) {
     let view = task;
     let state = view.raw_state_name();
     let error = &*task.masked_error();

@@ -1,6 +1,7 @@
 //! A simulated Swarm, with servers that carry out [`step`] in small parts and may stop or pause between any two.
 
 use serde_json::json;
+use swarmer_core::model::UnixMillis;
 
 use super::run_spec::is_enabled;
 use super::*;
@@ -83,7 +84,7 @@ impl World {
 
     /// Plans a round as the agent does. The last work comes first.
     fn begin_round(&self, clock: u64) -> Vec<Work> {
-        let step = step(NAME, self.job.as_ref(), &self.swarm, clock);
+        let step = step(NAME, self.job.as_ref(), &self.swarm, UnixMillis(clock));
         let mut work = vec![Work::RemoveObsolete(self.swarm.runs.clone())];
         work.extend(step.action.map(|action| match action {
             Action::Create { template, name } => Work::Create(run_spec(template, &name, |_| false)),

@@ -2,6 +2,7 @@
 
 use serde_json::{Value, json};
 use swarmer_core::config::distance;
+use swarmer_core::model::UnixMillis;
 
 use super::schedule::Settings;
 use crate::problem_code::ProblemCode;
@@ -102,7 +103,7 @@ pub fn error(name: &str, spec: &Spec) -> Option<String> {
 }
 
 /// Says in the plan of a deploy when each written job runs next.
-pub fn describe(stack: &Stack, plan: &mut StackPlan, now: u64) {
+pub fn describe(stack: &Stack, plan: &mut StackPlan, now: UnixMillis) {
     for planned in plan
         .services
         .iter_mut()

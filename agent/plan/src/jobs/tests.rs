@@ -1,5 +1,5 @@
 use serde_json::{Value, json};
-use swarmer_core::model::{NodeId, Severity};
+use swarmer_core::model::{NodeId, Severity, UnixMillis};
 
 use super::simulation::{DAY, HOUR, MINUTE, NAME, SECOND, World, at};
 use super::*;
@@ -19,7 +19,7 @@ fn states(world: &World) -> Vec<&'static str> {
 }
 
 fn problem(world: &World) -> Option<String> {
-    let finding = finding(NAME, world.job(), world.now)?;
+    let finding = finding(NAME, world.job(), UnixMillis(world.now))?;
     assert!(finding.apart);
     Some(format!("{finding}: {}", finding.evidence))
 }
@@ -122,7 +122,7 @@ fn due_times_are_skipped_while_a_run_lasts() {
     world.run_for(31 * MINUTE, 30 * SECOND);
     assert_eq!(states(&world), ["running", "skipped"]);
     assert_eq!(world.job().runs[1].skipped, 30);
-    let warning = finding(NAME, world.job(), world.now).unwrap();
+    let warning = finding(NAME, world.job(), UnixMillis(world.now)).unwrap();
     assert_eq!(warning.severity, Severity::Warns);
     world.run_for(MINUTE, 30 * SECOND);
     assert_eq!(world.started, ["202612271201", "202612271232"]);
@@ -140,16 +140,16 @@ fn a_failed_run_is_not_retried_and_is_a_finding_until_one_succeeds() {
     world.task.1 = 0;
     let job = world.job.as_mut().unwrap();
     let now = world.now;
-    let run = job.request_run(NAME, "one", now).unwrap();
+    let run = job.request_run(NAME, "one", UnixMillis(now)).unwrap();
     assert!(is_run(&run.service));
-    assert_eq!(job.request_run(NAME, "one", now + 1), Ok(run));
-    let refusal = job.request_run(NAME, "two", now);
+    assert_eq!(job.request_run(NAME, "one", UnixMillis(now + 1)), Ok(run));
+    let refusal = job.request_run(NAME, "two", UnixMillis(now));
     assert!(matches!(refusal, Err(Refusal::StillRunning { .. })));
     world.settle();
     assert!(problem(&world).is_some());
     world.run_for(MINUTE, MINUTE);
     assert_eq!((problem(&world), world.started.len()), (None, 2));
-    let unknown = Job::default().request_run(NAME, "one", now);
+    let unknown = Job::default().request_run(NAME, "one", UnixMillis(now));
     assert_eq!(unknown, Err(Refusal::Unknown(NAME.into())));
 }
 
@@ -196,8 +196,8 @@ fn a_template_that_docker_has_scaled_up_is_reported_instead_of_scheduled() {
     world.run_for(HOUR, HOUR);
     assert_eq!((problem(&world), world.started.len()), (None, 0));
     assert_eq!(
-        world.job().next_due(world.now),
-        Some(at("2026-12-28 03:00"))
+        world.job().next_due(UnixMillis(world.now)),
+        Some(at("2026-12-28 03:00")).map(UnixMillis)
     );
 }
 
@@ -257,7 +257,12 @@ fn a_run_waits_while_its_volume_is_moved_or_restored() {
 fn a_run_that_is_created_while_its_job_is_removed_never_starts() {
     let mut world = World::new("2026-12-27 02:59", &[NIGHTLY]);
     world.wait(MINUTE);
-    let claim = step(NAME, world.job.as_ref(), &world.swarm, world.now);
+    let claim = step(
+        NAME,
+        world.job.as_ref(),
+        &world.swarm,
+        UnixMillis(world.now),
+    );
     let Some(Action::Create { template, name }) = claim.action else {
         panic!("{claim:?}");
     };
@@ -339,11 +344,19 @@ fn a_cluster_without_jobs_tries_each_server_once_after_a_deploy() {
 #[test]
 fn a_pause_outlasts_a_deploy_and_its_due_times_are_not_made_up() {
     let mut world = World::new("2026-12-27 12:00", &[NIGHTLY]);
-    world.job.as_mut().unwrap().set_paused(true, world.now);
+    world
+        .job
+        .as_mut()
+        .unwrap()
+        .set_paused(true, UnixMillis(world.now));
     world.deploy(&[NIGHTLY]);
     world.run_for(2 * DAY, HOUR);
-    assert_eq!(world.job().next_due(world.now), None);
-    world.job.as_mut().unwrap().set_paused(false, world.now);
+    assert_eq!(world.job().next_due(UnixMillis(world.now)), None);
+    world
+        .job
+        .as_mut()
+        .unwrap()
+        .set_paused(false, UnixMillis(world.now));
     world.run_for(DAY, HOUR);
     assert_eq!(world.started, ["202612300300"]);
 }
@@ -363,10 +376,11 @@ fn a_stopped_run_is_no_failure_and_gets_its_grace_period() {
     world.task.0 = DAY;
     world.run_for(2 * MINUTE, 10 * SECOND);
     let job = world.job.as_mut().unwrap();
-    job.stop_run("202612260300", world.now);
+    job.stop_run("202612260300", UnixMillis(world.now));
     assert!(job.active().is_some());
-    job.stop_run("202612270300", world.now);
-    job.request_run(NAME, "again", world.now).unwrap();
+    job.stop_run("202612270300", UnixMillis(world.now));
+    job.request_run(NAME, "again", UnixMillis(world.now))
+        .unwrap();
     world.run_for(5 * SECOND, SECOND);
     assert!(world.swarm.runs.is_empty());
     assert_eq!(problem(&world), None);

@@ -1,4 +1,4 @@
-use swarmer_core::model::Operator;
+use swarmer_core::model::{Operator, UnixMillis};
 use swarmer_core::state::epoch::Epoch;
 
 use super::*;
@@ -11,7 +11,7 @@ const LOST: NodeId = NodeId::from_u128(2);
 
 fn volume(node: NodeId, service: &str) -> Volume {
     let backup = |time: u64| Backup {
-        time,
+        time: UnixMillis(time),
         snapshot: time.to_string(),
         paused: 0,
         asked: false,
@@ -34,7 +34,7 @@ fn volume(node: NodeId, service: &str) -> Volume {
 fn deploy(number: u64, kept: &[NodeId]) -> Deploy {
     Deploy {
         number,
-        begun: 0,
+        begun: UnixMillis::ZERO,
         by: String::new(),
         operator: Operator::Root,
         back_to: None,
@@ -64,7 +64,7 @@ fn found(incomplete: &[(&str, u64)], progress: &AfterRecovery) -> Losses {
     let mut backups = BackupStates::default();
     for (name, time) in incomplete {
         backups.edit(name, &volumes.volumes[*name], |state| {
-            state.health.incomplete.extend([*time])
+            state.health.incomplete.extend([UnixMillis(*time)])
         });
     }
     let history = |removed| History {
@@ -77,7 +77,7 @@ fn found(incomplete: &[(&str, u64)], progress: &AfterRecovery) -> Losses {
         volumes: &volumes,
         backups: &backups,
         histories: &[
-            ("old".to_owned(), history(Some(1))),
+            ("old".to_owned(), history(Some(UnixMillis(1)))),
             ("shop".to_owned(), history(None)),
         ]
         .into(),
@@ -110,7 +110,7 @@ fn a_lost_volume_is_listed_with_the_newest_backup_that_is_complete_for_its_group
         });
         assert_eq!(
             times.collect::<Vec<_>>(),
-            [("db", expected), ("log", expected)],
+            ["db", "log"].map(|name| (name, expected.map(UnixMillis))),
             "{incomplete:?}"
         );
     }

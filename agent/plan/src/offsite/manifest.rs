@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use semver::Version;
 use serde::{Deserialize, Serialize};
-use swarmer_core::model::ClusterId;
+use swarmer_core::model::{ClusterId, UnixMillis};
 use swarmer_core::state::epoch::Epoch;
 
 /// The version of the manifest, the files and the tags of a backup.
@@ -15,8 +15,8 @@ pub struct Manifest {
     pub format: u32,
     /// The version of Swarmer that made the backup.
     pub version: String,
-    /// When the state was read, in Unix milliseconds.
-    pub time: u64,
+    /// When the state was read.
+    pub time: UnixMillis,
     pub cluster: ClusterId,
     pub epoch: Epoch,
     pub stack: String,
@@ -48,7 +48,7 @@ pub struct ImagesPart {
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct VolumePart {
     /// The time of the volume's backup. It is the same for all volumes of a group.
-    pub time: u64,
+    pub time: UnixMillis,
     pub snapshot: String,
     pub bytes: u64,
     /// If the volume has its own repository, the snapshot is there, and this is restic's environment for it.

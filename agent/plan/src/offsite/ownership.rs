@@ -5,7 +5,7 @@
 
 use std::fmt;
 
-use swarmer_core::model::ClusterId;
+use swarmer_core::model::{ClusterId, UnixMillis};
 use swarmer_core::state::State;
 use swarmer_core::state::epoch::{Epoch, epoch_of};
 
@@ -52,7 +52,11 @@ impl Claim {
         let id = next()?;
         let owner = Owner {
             cluster: snapshot.value("cluster")?,
-            epoch: Epoch { number, time, id },
+            epoch: Epoch {
+                number,
+                time: UnixMillis(time),
+                id,
+            },
         };
         let number = snapshot.value("claim")?;
         Some(Self { number, owner })
@@ -112,7 +116,11 @@ mod tests {
         let time = number * 1000;
         let id = u64::MAX;
         let cluster = ClusterId::from_u128(cluster);
-        let epoch = Epoch { number, time, id };
+        let epoch = Epoch {
+            number,
+            time: UnixMillis(time),
+            id,
+        };
         Owner { cluster, epoch }
     }
 

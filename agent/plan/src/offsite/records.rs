@@ -1,9 +1,10 @@
-//! What the cluster records of its off-site backup, and when the next backup is due. Times are Unix milliseconds.
+//! What the cluster records of its off-site backup, and when the next backup is due.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
-use swarmer_core::model::{ClusterStatus, Fact};
+use swarmer_core::model::{ClusterStatus, Fact, UnixMillis};
 use swarmer_core::state::Record;
 use swarmer_core::state::epoch::Epoch;
 
@@ -13,7 +14,7 @@ use crate::volumes::{Failure, Repository, Verification};
 pub const OFFSITE: Record<Offsite> = Record::new("offsite-backup");
 
 /// The longest wait for the next attempt after a failure or a recovery.
-const RETRY_AFTER: u64 = 5 * 60_000;
+const RETRY_AFTER: Duration = Duration::from_mins(5);
 const KEPT_ANSWERS: usize = 8;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -39,7 +40,7 @@ pub struct Setting {
 }
 
 impl Setting {
-    pub const DEFAULT_INTERVAL: u64 = 3_600_000;
+    pub const DEFAULT_INTERVAL: Duration = Duration::from_hours(1);
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -72,17 +73,17 @@ pub struct Answer {
 #[serde(default)]
 pub struct Progress {
     /// When the repository was chosen.
-    pub since: u64,
+    pub since: UnixMillis,
     /// When the last backup began, or when it failed.
-    pub attempt: u64,
+    pub attempt: UnixMillis,
     /// The epoch of the last successful backup.
     pub epoch: Option<Epoch>,
     /// The backups that the repository had when it was last read, the oldest first.
     pub backups: Vec<OffsiteBackup>,
     pub health: Health,
     pub verification: Verification,
-    pub pruned: u64,
-    pub repair_attempt: Option<u64>,
+    pub pruned: UnixMillis,
+    pub repair_attempt: Option<UnixMillis>,
     /// The host names of the servers on which a job did not finish. Their locks are stale.
     pub interrupted: BTreeSet<String>,
 }
@@ -114,9 +115,9 @@ pub struct Summary {
     /// The repository's address. It is empty if there is no off-site backup.
     pub to: String,
     pub every: u64,
-    pub since: u64,
+    pub since: UnixMillis,
     /// The time of the newest complete backup.
-    pub newest: Option<u64>,
+    pub newest: Option<UnixMillis>,
     /// See [`Offsite::needs_repository`].
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub needs_repository: bool,
@@ -169,14 +170,15 @@ impl Offsite {
     }
 
     /// Whether a scheduled backup is due. A new `epoch` soon takes the repository over with a backup.
-    pub fn is_due(&self, epoch: Epoch, now: u64) -> bool {
+    pub fn is_due(&self, epoch: Epoch, now: UnixMillis) -> bool {
         let progress = &self.progress;
         let is_urgent = progress.health.failure.is_some() || progress.epoch != Some(epoch);
         self.setting.as_ref().is_some_and(|setting| {
+            let every = Duration::from_millis(setting.every);
             let pause = if is_urgent {
-                setting.every.min(RETRY_AFTER)
+                every.min(RETRY_AFTER)
             } else {
-                setting.every
+                every
             };
             // A timestamp from a clock that was ahead must not stop the backups.
             now.abs_diff(progress.attempt) >= pause
@@ -184,7 +186,7 @@ impl Offsite {
     }
 
     /// Stores a setting. New credentials or a new interval keep what is known of the repository.
-    pub fn configure(&mut self, setting: Setting, now: u64) {
+    pub fn configure(&mut self, setting: Setting, now: UnixMillis) {
         if self.setting.as_ref().map(|old| &old.to.shown) != Some(&setting.to.shown) {
             self.progress = Progress {
                 since: now,
@@ -226,9 +228,10 @@ impl Offsite {
 
 #[cfg(test)]
 mod tests {
+
     use super::*;
 
-    const HOUR: u64 = Setting::DEFAULT_INTERVAL;
+    const HOUR: u64 = 3_600_000;
 
     fn setting(address: &str) -> Setting {
         let shown = address.to_owned();
@@ -243,17 +246,25 @@ mod tests {
         let epoch = Epoch::default();
         let mut offsite = Offsite::default();
         let due = |offsite: &Offsite, epoch| {
-            [RETRY_AFTER - 1, RETRY_AFTER, HOUR].map(|now| offsite.is_due(epoch, now))
+            [
+                RETRY_AFTER - Duration::from_millis(1),
+                RETRY_AFTER,
+                Duration::from_millis(HOUR),
+            ]
+            .map(|now| offsite.is_due(epoch, UnixMillis::ZERO + now))
         };
         assert_eq!(due(&offsite, epoch), [false; 3]);
-        offsite.configure(setting("/mnt/a"), 0);
+        offsite.configure(setting("/mnt/a"), UnixMillis::ZERO);
         assert_eq!(due(&offsite, epoch), [false, true, true]);
         offsite.progress.epoch = Some(epoch);
         assert_eq!(due(&offsite, epoch), [false, false, true]);
         let recovered = Epoch { number: 1, ..epoch };
         assert_eq!(due(&offsite, recovered), [false, true, true]);
         let why = String::new();
-        offsite.progress.health.failure = Some(Failure { time: 0, why });
+        offsite.progress.health.failure = Some(Failure {
+            time: UnixMillis::ZERO,
+            why,
+        });
         assert_eq!(due(&offsite, epoch), [false, true, true]);
     }
 
@@ -261,8 +272,8 @@ mod tests {
     fn only_another_address_resets_the_progress() {
         let mut offsite = Offsite::default();
         for (address, now, since) in [("/mnt/a", 1, 1), ("/mnt/a", 2, 1), ("/mnt/b", 3, 3)] {
-            offsite.configure(setting(address), now);
-            assert_eq!(offsite.summary().since, since);
+            offsite.configure(setting(address), UnixMillis(now));
+            assert_eq!(offsite.summary().since, UnixMillis(since));
         }
     }
 

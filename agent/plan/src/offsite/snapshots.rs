@@ -3,6 +3,7 @@
 
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
+use swarmer_core::model::UnixMillis;
 
 use super::manifest::Manifest;
 
@@ -64,8 +65,7 @@ impl Snapshot {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct OffsiteBackup {
-    /// In Unix milliseconds.
-    pub time: u64,
+    pub time: UnixMillis,
     /// The ID of the cluster snapshot.
     pub snapshot: String,
     pub format: u32,
@@ -97,7 +97,7 @@ pub fn cluster_tags(manifest: &Manifest, requested: bool) -> Vec<String> {
 pub fn backups(snapshots: &[Snapshot]) -> Vec<OffsiteBackup> {
     let exists = |id: &str| snapshots.iter().any(|snapshot| snapshot.has_id(id));
     let backup = |snapshot: &Snapshot| OffsiteBackup {
-        time: snapshot.value("time").unwrap_or(0),
+        time: snapshot.value("time").unwrap_or(UnixMillis::ZERO),
         snapshot: snapshot.id.clone(),
         format: snapshot.value("format").unwrap_or(u32::MAX),
         bytes: snapshot.value("bytes").unwrap_or(0),

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use swarmer_core::model::duration;
+use swarmer_core::model::{UnixMillis, duration};
 
 use super::manifest::VolumePart;
 use super::snapshots::{CLUSTER_HOST, Snapshot, VOLUME_HOST, backups};
@@ -55,7 +55,7 @@ pub fn carry_over(
     all: &Volumes,
     mut absent: BTreeMap<String, Option<String>>,
     mut previous: BTreeMap<String, VolumePart>,
-    now: u64,
+    now: UnixMillis,
 ) -> CarriedOver {
     let summaries = all.summaries();
     let mut carried = CarriedOver::default();
@@ -73,7 +73,7 @@ pub fn carry_over(
         let part = previous.remove(&name);
         let what = match &part {
             Some(part) => {
-                let age = duration::age(now.saturating_sub(part.time));
+                let age = duration::age(now - part.time);
                 format!("Volume {name} is included as it was {age} earlier")
             }
             None => format!("Volume {name} is not included"),
@@ -122,7 +122,7 @@ pub struct Refresh {
 
 /// Finds the volumes that have no backup from `since` or later. A volume whose schedule is off is not paused,
 /// and one that waits for its restore has no data to back up.
-pub fn refresh(all: &Volumes, pins: &Pins, since: u64) -> Refresh {
+pub fn refresh(all: &Volumes, pins: &Pins, since: UnixMillis) -> Refresh {
     let mut refresh = Refresh::default();
     for (name, volume) in &all.volumes {
         let is_fresh = volume
@@ -149,14 +149,14 @@ pub fn refresh(all: &Volumes, pins: &Pins, since: u64) -> Refresh {
 pub fn unscheduled(
     all: &Volumes,
     included: &BTreeMap<String, VolumePart>,
-    now: u64,
+    now: UnixMillis,
 ) -> Vec<String> {
     let off = all
         .volumes
         .iter()
         .filter(|(_, volume)| volume.schedule.every == 0);
     let sentences = off.filter_map(|(name, _)| {
-        let age = duration::age(now.saturating_sub(included.get(name)?.time));
+        let age = duration::age(now - included.get(name)?.time);
         Some(format!(
             "Volume {name} is included as it was {age} earlier, because its schedule is off. For its newest data, first run `swarmer volume backup {name}`."
         ))
@@ -173,7 +173,7 @@ mod tests {
 
     fn volumes(rows: &[(&str, &str, &[u64])]) -> Volumes {
         let backup = |time: &u64| Backup {
-            time: *time,
+            time: UnixMillis(*time),
             snapshot: time.to_string(),
             paused: 0,
             asked: false,
@@ -208,13 +208,18 @@ mod tests {
         ]);
         let mut states = BackupStates::default();
         states.edit("wal", &all.volumes["wal"], |state| {
-            state.health.incomplete.insert(3);
+            state.health.incomplete.insert(UnixMillis(3));
         });
         let chosen = newest_backups(&all, &states);
         let times = chosen
             .iter()
             .map(|(name, backup)| (name.as_str(), backup.time));
-        assert!(times.eq([("data", 2), ("left", 4), ("right", 5), ("wal", 2)]));
+        assert!(times.map(|(name, time)| (name, time.0)).eq([
+            ("data", 2),
+            ("left", 4),
+            ("right", 5),
+            ("wal", 2)
+        ]));
     }
 
     #[test]
@@ -222,13 +227,13 @@ mod tests {
         let mut all = volumes(&[("books", "ledger", &[0]), ("data", "db", &[0])]);
         all.volumes.get_mut("books").unwrap().schedule.every = 0;
         let part = VolumePart {
-            time: 0,
+            time: UnixMillis::ZERO,
             snapshot: String::new(),
             bytes: 0,
             external: None,
         };
         let included = all.volumes.keys().map(|name| (name.clone(), part.clone()));
-        let sentences = unscheduled(&all, &included.collect(), 7_200_000);
+        let sentences = unscheduled(&all, &included.collect(), UnixMillis(7_200_000));
         assert!(
             matches!(&sentences[..], [only] if only.contains("books is included as it was 2")),
             "{sentences:?}"
@@ -253,7 +258,7 @@ mod tests {
             ("files", "web", &[1]),
         ]);
         let part = VolumePart {
-            time: 1000,
+            time: UnixMillis(1000),
             snapshot: String::new(),
             bytes: 0,
             external: None,
@@ -289,7 +294,7 @@ mod tests {
             let previous = previous
                 .into_iter()
                 .map(|name| (name.to_owned(), part.clone()));
-            let carried = carry_over(&all, absent, previous.collect(), 10_000);
+            let carried = carry_over(&all, absent, previous.collect(), UnixMillis(10_000));
             assert!(carried.parts.keys().eq(kept));
             assert_eq!(carried.gaps.is_empty(), failure.is_none());
             assert_eq!([carried.gaps, carried.omitted].concat(), sentences);
@@ -330,7 +335,13 @@ mod tests {
         for (name, time) in [("failed", 10), ("failed earlier", 9)] {
             let why = "no space".to_owned();
             let failures = &mut all.volumes.get_mut(name).unwrap().failures;
-            failures.insert(VolumeJobKind::Backup, Failure { time, why });
+            failures.insert(
+                VolumeJobKind::Backup,
+                Failure {
+                    time: UnixMillis(time),
+                    why,
+                },
+            );
         }
         all.volumes.get_mut("busy").unwrap().job = Some((VolumeJobKind::Move, 1));
         all.volumes.get_mut("off").unwrap().schedule.every = 0;
@@ -338,7 +349,7 @@ mod tests {
         let mut awaited = AwaitedRestore::default();
         awaited.lost_mark += 1;
         pins.awaited.insert("awaited".to_owned(), awaited);
-        let found = refresh(&all, &pins, 10);
+        let found = refresh(&all, &pins, UnixMillis(10));
         assert_eq!(found.request, ["failed earlier", "old"]);
         assert_eq!(found.waiting, ["busy"]);
         assert!(found.failed.keys().eq(["failed"]));

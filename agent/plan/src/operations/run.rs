@@ -34,6 +34,7 @@ mod tests;
 use std::time::Duration;
 
 use serde_json::{Map, Value, json};
+use swarmer_core::model::UnixMillis;
 
 use super::Obstacle;
 use super::change_check::names_node;
@@ -56,8 +57,8 @@ pub const SHELL: &str = "/bin/sh";
 const WAIT: &str = "trap 'kill -TERM -1 && sleep 2; exit 0' TERM; read line";
 /// A volume's node needs a few seconds to get its label if the service is scaled to 0.
 const LONGEST_PENDING: Duration = Duration::from_secs(30);
-/// A detached run stays for this many milliseconds after its end, so that its log can be read.
-const DETACHED_KEPT: u64 = 600_000;
+/// A detached run stays for this long after its end, so that its log can be read.
+const DETACHED_KEPT: Duration = Duration::from_mins(10);
 
 /// What the command line changes about the service.
 #[derive(Clone, Debug, Default)]
@@ -357,9 +358,9 @@ pub fn is_abandoned(
     service: &Service,
     tasks: &[Task],
     has_session: impl Fn(&str) -> bool,
-    now: u64,
+    now: UnixMillis,
 ) -> bool {
-    let is_over = |task: &Task| task.has_ended() && now.saturating_sub(task.since) > DETACHED_KEPT;
+    let is_over = |task: &Task| task.has_ended() && now - task.since > DETACHED_KEPT;
     let mut own = tasks
         .iter()
         .filter(|task| service.id() == task.service_id)

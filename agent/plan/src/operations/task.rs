@@ -1,5 +1,7 @@
 //! A Swarm task, and the choice of the replica that a command enters.
 
+use swarmer_core::model::UnixMillis;
+
 use super::Obstacle;
 use crate::spec;
 use crate::spec::Spec;
@@ -22,9 +24,9 @@ pub struct Task {
     pub is_wanted: bool,
     pub has_tty: bool,
     pub error: String,
-    /// When the task was created, and when it entered its state, in Unix milliseconds.
-    pub created: u64,
-    pub since: u64,
+    /// When the task was created, and when it entered its state.
+    pub created: UnixMillis,
+    pub since: UnixMillis,
 }
 
 impl Task {

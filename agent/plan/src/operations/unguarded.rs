@@ -6,7 +6,6 @@ use swarmer_core::model::{ClusterStatus, is_alive};
 
 use crate::daemon_json::START_GUARD_MISSING;
 use crate::problem_code::ProblemCode;
-use crate::risks;
 use crate::spec::json::container_spec;
 use crate::spec::slow_stop::exclusive_data;
 use crate::spec::stack::Stack;

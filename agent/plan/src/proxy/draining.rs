@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
+use swarmer_core::model::UnixMillis;
 use swarmer_core::state::Record;
 
 use crate::spec::Task;
@@ -14,11 +15,11 @@ use crate::spec::json::items;
 use crate::spec::task::TaskState;
 
 pub const DRAINING: Record<Draining> = Record::new("entry/draining");
-/// A container has received its stop signal long before its entry expires. In milliseconds.
-const EXPIRY: u64 = 30_000;
-/// A service's last task keeps serving for this part of the engine's 2 s, in milliseconds. Otherwise a service
+/// A container has received its stop signal long before its entry expires.
+const EXPIRY: Duration = Duration::from_secs(30);
+/// A service's last task keeps serving for this part of the engine's 2 s. Otherwise a service
 /// with one replica would serve nothing during updates that follow each other immediately.
-const LAST_TASK_GRACE: u64 = 800;
+const LAST_TASK_GRACE: Duration = Duration::from_millis(800);
 const POLL_WITH_OVERLAY: Duration = Duration::from_millis(250);
 const POLL_WITHOUT_OVERLAY: Duration = Duration::from_millis(30);
 /// An update in which no task has changed for this long is stuck or delayed, and is polled at the slower rate.
@@ -27,13 +28,13 @@ const STUCK_AFTER: Duration = Duration::from_secs(30);
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Draining {
-    /// Container IDs, with the time at which each entry expires, in Unix milliseconds.
-    pub containers: BTreeMap<String, u64>,
+    /// Container IDs, with the time at which each entry expires.
+    pub containers: BTreeMap<String, UnixMillis>,
 }
 
 impl Draining {
     /// Adds the containers, and removes the expired entries.
-    pub fn update(&mut self, stopping: &BTreeSet<String>, now: u64) {
+    pub fn update(&mut self, stopping: &BTreeSet<String>, now: UnixMillis) {
         self.containers.retain(|_, expires| *expires > now);
         for id in stopping {
             self.containers.entry(id.clone()).or_insert(now + EXPIRY);
@@ -41,13 +42,11 @@ impl Draining {
     }
 }
 
-/// The containers to drain, with the IDs of their nodes. `tasks` is in Docker's JSON, and `now` is in Unix
-/// milliseconds.
-pub fn stopping_containers(tasks: &[Task], now: u64) -> BTreeMap<String, String> {
+/// The containers to drain, with the IDs of their nodes.
+pub fn stopping_containers(tasks: &[Task], now: UnixMillis) -> BTreeMap<String, String> {
     let has_grace = |task: &&Task| {
-        let age = now.checked_sub(task.updated());
         has_overlay(*task)
-            && age.is_some_and(|age| age < LAST_TASK_GRACE)
+            && (task.updated()..task.updated() + LAST_TASK_GRACE).contains(&now)
             && !running(tasks)
                 .any(|other| other.service_id() == task.service_id() && other.is_wanted())
     };
@@ -79,6 +78,7 @@ fn running(tasks: &[Task]) -> impl Iterator<Item = &Task> {
 #[cfg(test)]
 mod tests {
     use serde_json::json;
+    use swarmer_core::model::duration;
 
     use super::*;
 
@@ -101,7 +101,7 @@ mod tests {
             ("ready", "ready", false),
             ("shutdown", "shutdown", false),
         ] {
-            let stopping = stopping_containers(&[task(state, desired, None)], 0);
+            let stopping = stopping_containers(&[task(state, desired, None)], UnixMillis::ZERO);
             assert_eq!(stopping.contains_key("c1"), drains, "{state} {desired}");
         }
     }
@@ -110,7 +110,12 @@ mod tests {
     fn only_the_last_task_with_an_overlay_network_serves_a_little_longer() {
         for (network, other, now, drains) in [
             (Some("shop"), "ready", 10_000, false),
-            (Some("shop"), "ready", 10_000 + LAST_TASK_GRACE, true),
+            (
+                Some("shop"),
+                "ready",
+                10_000 + duration::millis(LAST_TASK_GRACE),
+                true,
+            ),
             (Some("shop"), "running", 10_000, true),
             (None, "ready", 10_000, true),
             // The clock of the Swarm's leader is ahead.
@@ -120,7 +125,7 @@ mod tests {
                 task("running", "shutdown", network),
                 task(other, other, network),
             ];
-            let stopping = stopping_containers(&tasks, now);
+            let stopping = stopping_containers(&tasks, UnixMillis(now));
             assert_eq!(!stopping.is_empty(), drains, "{network:?} {other} {now}");
         }
     }
@@ -142,11 +147,14 @@ mod tests {
     fn entries_expire_and_repeating_them_changes_nothing() {
         let mut record = Draining::default();
         let stopping = ["c1".to_owned()].into();
-        record.update(&stopping, 0);
+        record.update(&stopping, UnixMillis::ZERO);
         let first = record.clone();
-        record.update(&stopping, EXPIRY - 1);
+        record.update(
+            &stopping,
+            UnixMillis::ZERO + EXPIRY - Duration::from_millis(1),
+        );
         assert_eq!((&record, record.containers.len()), (&first, 1));
-        record.update(&BTreeSet::new(), EXPIRY);
+        record.update(&BTreeSet::new(), UnixMillis::ZERO + EXPIRY);
         assert!(record.containers.is_empty());
     }
 }

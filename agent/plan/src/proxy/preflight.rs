@@ -7,7 +7,6 @@ use super::setting::Setting;
 use super::sites::{auth_service_names, sites};
 use crate::access::containers::parse_access;
 use crate::problem_code::ProblemCode;
-use crate::risks;
 use crate::spec::Spec;
 use crate::spec::json::{container_spec, labels};
 use crate::spec::labels::API_LABEL;

@@ -43,7 +43,7 @@ pub fn has_removed_author(recovery: &Recovery, author: &AuthorStatus<'_>) -> boo
 mod tests {
     use std::collections::BTreeMap;
 
-    use swarmer_core::model::{Author, NodeId, RemovalReason, Subject};
+    use swarmer_core::model::{Author, NodeId, RemovalReason, Subject, UnixMillis};
     use swarmer_core::state::epoch::Epoch;
 
     use super::*;
@@ -56,7 +56,7 @@ mod tests {
             isolated_from: [].into(),
             epoch: Epoch {
                 number: 1,
-                time: 100,
+                time: UnixMillis(100),
                 id: 0,
             },
             by: "s1".to_owned(),
@@ -86,7 +86,7 @@ mod tests {
         ] {
             let event = Event {
                 index: 7,
-                time,
+                time: UnixMillis(time),
                 subject: Subject::Node(name.to_owned()),
                 change,
                 by: Author::Leader,

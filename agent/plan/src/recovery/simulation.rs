@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 
-use swarmer_core::model::{NodeId, Role};
+use swarmer_core::model::{NodeId, Role, UnixMillis};
 use swarmer_core::state::epoch::{Epoch, FormerServer, Recovery};
 
 use super::*;
@@ -203,7 +203,11 @@ impl World {
             .chain([me]);
         let number = plan.newest.number + 1;
         let id = 0;
-        history.epoch = Epoch { number, time, id };
+        history.epoch = Epoch {
+            number,
+            time: UnixMillis(time),
+            id,
+        };
         history.term = time;
         history.voters = [me].into();
         self.servers[at].known = Some(Recovery {

@@ -1,6 +1,6 @@
 //! How a restore with new keys changes the state in the backup (safety.md, E5).
 
-use swarmer_core::model::{CaRow, Op};
+use swarmer_core::model::{CaRow, Op, UnixMillis};
 use swarmer_core::state::{RecordError, State};
 
 use super::state::{StateError, apply, delete_all, put};
@@ -73,7 +73,9 @@ pub fn replace_credentials<E: From<StateError> + From<RecordError>>(
         BACKUP_STATES.put(None, None)?,
         COPY.put(None, None)?,
     ]);
-    Ok(changes.into_iter().try_for_each(|op| apply(state, 0, op))?)
+    Ok(changes
+        .into_iter()
+        .try_for_each(|op| apply(state, UnixMillis::ZERO, op))?)
 }
 
 /// Offers each string in each JSON record to `replace`, with the record's key, and also each part of that key.
@@ -102,7 +104,9 @@ pub fn replace_strings<E: From<StateError>>(
             ]);
         }
     }
-    Ok(changes.into_iter().try_for_each(|op| apply(state, 0, op))?)
+    Ok(changes
+        .into_iter()
+        .try_for_each(|op| apply(state, UnixMillis::ZERO, op))?)
 }
 
 /// What the operator must still do. `old` is the state in the backup.

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::Serialize;
 use swarmer_core::model::{
     Command, Member, NewEvent, Op, Refusal, RemovalReason, Reply, Role, Subject, TokenRow,
+    UnixMillis,
 };
 use swarmer_core::state::epoch::Recovery;
 use swarmer_core::state::{Record, RecordError, State};
@@ -50,8 +51,7 @@ pub struct NewCluster<'a> {
     pub deploy_contents: BTreeSet<String>,
     /// Further changes.
     pub records: Vec<Op>,
-    /// In Unix milliseconds.
-    pub now: u64,
+    pub now: UnixMillis,
 }
 
 impl NewCluster<'_> {
@@ -193,7 +193,7 @@ impl NewCluster<'_> {
     }
 }
 
-pub(super) fn apply(state: &mut State, clock: u64, op: Op) -> Result<(), StateError> {
+pub(super) fn apply(state: &mut State, clock: UnixMillis, op: Op) -> Result<(), StateError> {
     let command = Command {
         clock,
         ..Command::new(state.time(), op)
@@ -220,7 +220,7 @@ pub(super) fn record_backups(volume: &mut Volume, listing: &BTreeMap<u64, String
         let mut recorded = volume.backups.iter();
         let known = recorded.find(|backup| id.starts_with(&backup.snapshot));
         known.cloned().unwrap_or_else(|| Backup {
-            time: seconds.saturating_mul(1000),
+            time: UnixMillis::from_secs(*seconds),
             snapshot: id.clone(),
             paused: 0,
             asked: false,

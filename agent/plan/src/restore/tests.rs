@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 use swarmer_core::config::Config;
 use swarmer_core::model::{
     ClusterTime, Command, KeyFingerprint, Member, MemberStatus, Name, NodeId, Op, Operator, Ports,
-    Role,
+    Role, UnixMillis,
 };
 use swarmer_core::state::epoch::{Epoch, Recovery};
 use swarmer_core::state::{State, test_harness};
@@ -212,7 +212,7 @@ fn containers_stay_blocked_while_an_earlier_task_could_start() {
 #[test]
 fn an_incomplete_backup_is_refused_and_older_ones_are_offered() {
     let backup = |snapshot: &str, complete| OffsiteBackup {
-        time: 0,
+        time: UnixMillis::ZERO,
         snapshot: snapshot.to_owned(),
         format: 1,
         bytes: 0,
@@ -242,7 +242,7 @@ fn all_snapshots_in_the_repository_of_a_volume_are_recorded() {
     let mut volume = Volume::default();
     for (time, snapshot) in [(1500, "a"), (2500, "b")] {
         volume.backups.push(Backup {
-            time,
+            time: UnixMillis(time),
             snapshot: snapshot.into(),
             paused: 0,
             asked: false,
@@ -253,7 +253,7 @@ fn all_snapshots_in_the_repository_of_a_volume_are_recorded() {
     let listing = [(2, "b2"), (3, "c3"), (4, "d4")].map(|(time, id)| (time, id.to_owned()));
     state::record_backups(&mut volume, &listing.into());
     let times = volume.backups.iter().map(|backup| backup.time);
-    assert!(times.eq([2500, 3000, 4000]));
+    assert!(times.eq([2500, 3000, 4000].map(UnixMillis)));
 }
 
 fn member(number: u8, name: &str, role: Role) -> Member {
@@ -280,7 +280,7 @@ fn busy_cluster() -> State {
         job: Some((VolumeJobKind::Move, 1)),
         request: Some(VolumeRequest::Move(server.id)),
         backups: vec![Backup {
-            time: 1,
+            time: UnixMillis(1),
             snapshot: "a".into(),
             paused: 0,
             asked: false,
@@ -291,7 +291,7 @@ fn busy_cluster() -> State {
     };
     let deploy = Deploy {
         number: 1,
-        begun: 0,
+        begun: UnixMillis::ZERO,
         by: "root".into(),
         operator: Operator::Root,
         back_to: None,
@@ -340,7 +340,7 @@ fn the_restored_state_has_one_member_and_no_unfinished_work() {
     let mut state = busy_cluster();
     let server = member(3, "w1", Role::Server);
     let cluster = NewCluster {
-        recovery: &Recovery::of_restore(&state, Epoch::default(), &server, 5, 6),
+        recovery: &Recovery::of_restore(&state, Epoch::default(), &server, UnixMillis(5), 6),
         server: &server,
         tokens: Vec::new(),
         swarm: None,
@@ -349,7 +349,7 @@ fn the_restored_state_has_one_member_and_no_unfinished_work() {
         listings: BTreeMap::new(),
         deploy_contents: ["digest".to_owned()].into(),
         records: Vec::new(),
-        now: 5,
+        now: UnixMillis(5),
     };
     cluster.apply_to(&mut state).unwrap();
     assert_eq!(

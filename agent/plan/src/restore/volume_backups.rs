@@ -3,6 +3,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use swarmer_core::model::UnixMillis;
+
 use crate::offsite::VolumePart;
 
 /// The IDs of a volume's snapshots by their times in Unix seconds, which is restic's precision.
@@ -23,19 +25,19 @@ pub fn choose_for_group(
     let listed = |name: &String| listings.get(name).filter(|listing| !listing.is_empty());
     let mut times = chosen.iter().map(|(name, part)| match listed(name) {
         Some(listing) => listing.keys().copied().collect(),
-        None => BTreeSet::from([part.time / 1000]),
+        None => BTreeSet::from([part.time.as_secs()]),
     });
     let first = times.next().unwrap_or_default();
     let common = times.fold(first, |common, own| &common & &own).pop_last();
     for (name, part) in &mut chosen {
-        let wanted = common.unwrap_or(part.time / 1000);
+        let wanted = common.unwrap_or(part.time.as_secs());
         let snapshots = listed(name).into_iter().flatten();
         let nearest = snapshots.min_by_key(|(time, _)| time.abs_diff(wanted));
         if let Some((time, snapshot)) = nearest {
             part.snapshot.clone_from(snapshot);
             // The manifest's time has milliseconds, which the group's other volumes have as well.
-            if *time != part.time / 1000 {
-                part.time = time * 1000;
+            if *time != part.time.as_secs() {
+                part.time = UnixMillis::from_secs(*time);
             }
         }
     }
@@ -60,7 +62,7 @@ mod tests {
             (Some(&[]), None, [45_500, 45_500]),
         ];
         let part = VolumePart {
-            time: 45_500,
+            time: UnixMillis(45_500),
             snapshot: "45".to_owned(),
             bytes: 0,
             external: None,
@@ -82,7 +84,7 @@ mod tests {
                     .into_values()
                     .map(|backup| (backup.time, backup.snapshot)),
             );
-            let expected = expected.map(|time| (time, (time / 1000).to_string()));
+            let expected = expected.map(|time| (UnixMillis(time), (time / 1000).to_string()));
             assert_eq!(found, expected, "{data:?} {wal:?}");
         }
     }

@@ -11,7 +11,7 @@ use swarmer_core::model::event_code::{
 };
 use swarmer_core::model::{
     Change, CheckRow, CheckStatus, Event, Fact, FailingInstance, FailingService, NewEvent,
-    SERF_HEALTH, Subject, is_maintenance, is_reserved,
+    SERF_HEALTH, Subject, UnixMillis, is_maintenance, is_reserved,
 };
 use swarmer_core::state::{Events, Instance, State};
 
@@ -22,7 +22,7 @@ const SETTLED: Duration = Duration::from_secs(4);
 /// A service flaps if it has had this many events within [`FLAP_WINDOW`] milliseconds. A change must then last for
 /// [`SETTLED_AFTER_FLAPPING`], so that a crash loop does not push other events out.
 const FLAPS: usize = 5;
-const FLAP_WINDOW: u64 = 900_000;
+const FLAP_WINDOW: Duration = Duration::from_mins(15);
 const SETTLED_AFTER_FLAPPING: Duration = Duration::from_secs(600);
 /// The codes of the events, and what each says after the service's name.
 const ALL_FAIL: (&str, &str) = (SERVICE_FAILS_EVERYWHERE, " fails on all its nodes");
@@ -35,8 +35,7 @@ pub const SERVICES_FAIL: Fact<BTreeMap<String, Begun>> = Fact::json("services_fa
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Begun {
-    /// In Unix milliseconds.
-    pub since: u64,
+    pub since: UnixMillis,
     /// The node that was lost shortly before.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub after: Option<String>,
@@ -119,7 +118,7 @@ pub fn news(
     failing: &[FailingService],
     known: &BTreeSet<&str>,
     events: &Events,
-    now: u64,
+    now: UnixMillis,
 ) -> Vec<NewEvent> {
     let mut episodes = episodes(events);
     let mut news = Vec::new();
@@ -164,7 +163,7 @@ pub fn settling_time(events: &Events, new: &NewEvent) -> Duration {
         .iter()
         .rev()
         .filter(|event| event.subject == new.subject);
-    let recent: Vec<(u64, &str)> = own
+    let recent: Vec<(UnixMillis, &str)> = own
         .map(|event| (event.time, event.code()))
         .filter(|(_, code)| {
             [ALL_FAIL, SOME_FAIL, PASSES, GONE]
@@ -178,9 +177,7 @@ pub fn settling_time(events: &Events, new: &NewEvent) -> Duration {
             (last, SERVICE_FAILS_EVERYWHERE | SERVICE_FAILS_PARTLY),
             ..,
             (first, _),
-        ] if recent.len() == FLAPS && last.saturating_sub(first) < FLAP_WINDOW => {
-            SETTLED_AFTER_FLAPPING
-        }
+        ] if recent.len() == FLAPS && last - first < FLAP_WINDOW => SETTLED_AFTER_FLAPPING,
         _ => SETTLED,
     }
 }
@@ -234,12 +231,12 @@ fn is_loss(event: &Event) -> bool {
 }
 
 /// The Raft indexes from the last loss of a node, if it is recent, until that node's return.
-fn last_loss(events: &Events, now: u64) -> Option<Range<u64>> {
+fn last_loss(events: &Events, now: UnixMillis) -> Option<Range<u64>> {
     let window = u64::try_from(AFTERMATH.as_millis()).unwrap_or(u64::MAX);
     let mut recent = events
         .iter()
         .rev()
-        .take_while(|event| now.saturating_sub(event.time) <= window);
+        .take_while(|event| now - event.time <= Duration::from_millis(window));
     let loss = recent.find(|event| is_loss(event))?;
     let later = events
         .iter()

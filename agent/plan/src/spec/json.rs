@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use jiff::Timestamp;
 use serde_json::Value;
+use swarmer_core::model::UnixMillis;
 
 use crate::spec::{Service, Spec, Task};
 
@@ -32,11 +33,11 @@ pub fn string(value: &Value) -> &str {
     value.as_str().unwrap_or_default()
 }
 
-/// A timestamp in Unix milliseconds, or 0 if it is missing.
-pub fn unix_millis(timestamp: &Value) -> u64 {
+/// A timestamp, or 0 if it is missing.
+pub fn unix_millis(timestamp: &Value) -> UnixMillis {
     let parsed = string(timestamp).parse::<Timestamp>();
     let millis = parsed.map_or(0, Timestamp::as_millisecond);
-    u64::try_from(millis).unwrap_or(0)
+    UnixMillis(u64::try_from(millis).unwrap_or(0))
 }
 
 /// The container settings in a service's specification.

@@ -1,6 +1,7 @@
 //! Reads a Swarm node in Docker's JSON.
 
 use serde_json::Value;
+use swarmer_core::model::UnixMillis;
 
 use super::json::unix_millis;
 use super::views::ResourcesView;
@@ -37,8 +38,7 @@ objects! {
     Node {
         id: &'j str = ID;
         version: u64 = Version.Index;
-        /// In Unix milliseconds.
-        updated: u64 = UpdatedAt with unix_millis;
+        updated: UnixMillis = UpdatedAt with unix_millis;
         labels: &'j Value = Spec.Labels;
         role_name: &'j str = Spec.Role;
         availability_name: &'j str = Spec.Availability;

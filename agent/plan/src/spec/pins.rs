@@ -2,6 +2,8 @@
 
 use std::collections::BTreeSet;
 
+use swarmer_core::model::UnixMillis;
+
 use crate::spec::json::string;
 use crate::spec::labels::{CACHE_LABEL, REPLICATE_LABEL, SHARED_LABEL};
 use crate::spec::needs::Needs;
@@ -167,8 +169,8 @@ pub struct ServiceVolumes {
     pub is_job: bool,
     /// The version of the service in the Swarm.
     pub version: u64,
-    /// When the service was created, in Unix milliseconds.
-    pub created: u64,
+    /// When the service was created.
+    pub created: UnixMillis,
     pub tasks: Tasks,
 }
 

@@ -6,6 +6,7 @@
 use std::time::Duration;
 
 use serde_json::Value;
+use swarmer_core::model::UnixMillis;
 
 use super::json::container_spec;
 use super::labels::SHARED_LABEL;
@@ -34,11 +35,11 @@ pub fn awaited(template: &Value) -> Option<(&str, &str)> {
 
 impl Service {
     /// Whether a service waits for its previous container, and no longer than that may take to stop.
-    pub fn is_within_grace(&self, now: u64) -> bool {
+    pub fn is_within_grace(&self, now: UnixMillis) -> bool {
         let [grace, earlier] = self
             .both_specs()
             .map(|spec| stop_time(container_spec(spec)).unwrap_or(SLOW));
-        let waited = Duration::from_millis(now.saturating_sub(self.updated()));
+        let waited = now - self.updated();
         awaited(self.spec().template().0).is_some() && waited < grace.max(earlier) + SLOW
     }
 }

@@ -1,8 +1,11 @@
 //! Reads a Swarm task in Docker's JSON.
 
+use std::time::Duration;
+
 use serde::Deserialize;
 use serde::de::value::{Error, StrDeserializer};
 use serde_json::Value;
+use swarmer_core::model::UnixMillis;
 
 use super::job_runs::run_of;
 use super::json::unix_millis;
@@ -74,7 +77,7 @@ impl TaskState {
 }
 
 objects! {
-    /// A task as Docker lists it. Its times are Unix milliseconds.
+    /// A task as Docker lists it.
     Task {
         id: &'j str = ID;
         version: u64 = Version.Index;
@@ -83,8 +86,8 @@ objects! {
         node_id: &'j str = NodeID;
         /// Zero for a task of a global service.
         slot: u64 = Slot;
-        created: u64 = CreatedAt with unix_millis;
-        updated: u64 = UpdatedAt with unix_millis;
+        created: UnixMillis = CreatedAt with unix_millis;
+        updated: UnixMillis = UpdatedAt with unix_millis;
         is_job: bool = JobIteration with Value::is_object;
         template: TemplateView<'j> = Spec;
         container: ContainerSpecView<'j> = Spec.ContainerSpec;
@@ -92,7 +95,7 @@ objects! {
         /// The state without the corrections of [`Self::state_name`].
         raw_state_name: &'j str = Status.State;
         /// When the task entered its state.
-        since: u64 = Status.Timestamp with unix_millis;
+        since: UnixMillis = Status.Timestamp with unix_millis;
         error: &'j str = Status.Err;
         message: &'j str = Status.Message;
         container_id: &'j str = Status.ContainerStatus.ContainerID;
@@ -161,14 +164,14 @@ impl Task {
         )
     }
 
-    /// The time from its creation to its last change of state, in milliseconds.
-    pub(crate) fn lifetime(&self) -> u64 {
-        self.since().saturating_sub(self.created())
+    /// The time from its creation to its last change of state.
+    pub(crate) fn lifetime(&self) -> Duration {
+        self.since() - self.created()
     }
 
-    /// The time since the Swarm's leader last recorded a change, in milliseconds.
-    pub(crate) fn unchanged_for(&self, now: u64) -> u64 {
-        now.saturating_sub(self.updated())
+    /// The time since the Swarm's leader last recorded a change.
+    pub(crate) fn unchanged_for(&self, now: UnixMillis) -> Duration {
+        now - self.updated()
     }
 }
 

@@ -12,7 +12,6 @@ use swarmer_core::proxy::protocol::PORT;
 
 use super::stack_changes::{StackPlan, StackProblem};
 use crate::problem_code::ProblemCode;
-use crate::risks;
 use crate::spec::pins::pinned_by;
 use crate::spec::stack::Stack;
 use crate::spec::views::{ClusterView, PortView};

@@ -8,7 +8,6 @@ use serde_json::Value;
 
 use super::stack_changes::StackProblem;
 use crate::problem_code::ProblemCode;
-use crate::risks;
 use crate::spec::checksum::checksum;
 use crate::spec::json::{entries, items, string};
 use crate::spec::labels::STACK_LABEL;

@@ -4,6 +4,8 @@
 //! completed task as rejected, and replaces it. The job is therefore *retired* first: it asks for no completions,
 //! and a label says when it had completed, or which run has failed.
 
+use swarmer_core::model::UnixMillis;
+
 use crate::spec::job_runs::{FAILED, run_of};
 use crate::spec::labels::FINISHED_LABEL;
 use crate::spec::one_off::is_run;
@@ -13,8 +15,8 @@ use crate::spec::{Service, Spec, Task};
 use crate::stacks::observation::Observation;
 use crate::stacks::stack_changes::StackPlan;
 
-/// When a retired job has completed, in Unix milliseconds. `None` for any other service.
-pub fn retired_at(spec: &Spec) -> Option<u64> {
+/// When a retired job has completed. `None` for any other service.
+pub fn retired_at(spec: &Spec) -> Option<UnixMillis> {
     spec.retirement()?.parse().ok()
 }
 
@@ -39,7 +41,7 @@ pub fn reactivate(spec: &mut Spec) {
 }
 
 /// When a completed task has ended. Its eviction overwrites that time, so the task's start must do instead.
-pub fn end(task: &Task) -> u64 {
+pub fn end(task: &Task) -> UnixMillis {
     if task.raw_state() == TaskState::Complete {
         task.since()
     } else {
@@ -72,9 +74,13 @@ pub fn retired<'t>(service: &Service, tasks: impl IntoIterator<Item = &'t Task>)
     Some(spec)
 }
 
-/// [`retired`] for a Swarm whose recovery from a backup has `begun` at this Unix millisecond. That Swarm may have
+/// [`retired`] for a Swarm whose recovery from a backup has `begun` at this time. That Swarm may have
 /// written a task's state again, and a job would then seem newer than the backups that have its changes.
-pub fn retired_after_restore(service: &Service, mut tasks: Vec<Task>, begun: u64) -> Option<Spec> {
+pub fn retired_after_restore(
+    service: &Service,
+    mut tasks: Vec<Task>,
+    begun: UnixMillis,
+) -> Option<Spec> {
     for task in &mut tasks {
         if task.since() >= begun {
             task["Status"]["Timestamp"] = task["CreatedAt"].clone();
@@ -150,7 +156,7 @@ mod tests {
     fn only_a_job_whose_latest_run_has_completed_counts_as_completed() {
         assert_eq!(
             retired_at(Spec::from_json(&after(2, "complete").unwrap())),
-            Some(50_000)
+            Some(50_000).map(UnixMillis)
         );
         // Swarm still wants the failed task, so it has not decided yet whether to restart it.
         for (iteration, state) in [(1, "complete"), (2, "running"), (2, "failed")] {
@@ -168,9 +174,12 @@ mod tests {
             "Status": { "State": "complete", "Timestamp": "1970-01-01T00:00:50Z" },
         }));
         for (begun, end) in [(60_000, 50_000), (40_000, 10_000)] {
-            let spec =
-                retired_after_restore(Service::from_json(&service), vec![task.clone()], begun);
-            assert_eq!(retired_at(&spec.unwrap()), Some(end));
+            let spec = retired_after_restore(
+                Service::from_json(&service),
+                vec![task.clone()],
+                UnixMillis(begun),
+            );
+            assert_eq!(retired_at(&spec.unwrap()), Some(end).map(UnixMillis));
         }
     }
 
@@ -203,7 +212,7 @@ mod tests {
             services: [("migrate".to_owned(), job("a:1"))].into(),
             ..Stack::default()
         };
-        let stuck = Goal::of(&stack, &[].into()).stuck(&present, &[].into(), 0);
+        let stuck = Goal::of(&stack, &[].into()).stuck(&present, &[].into(), UnixMillis::ZERO);
         assert!(stuck.contains("migrate"));
         reactivate(&mut spec);
         assert_eq!(spec, job("a:1"));

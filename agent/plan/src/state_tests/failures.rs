@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use swarmer_core::model::{CheckStatus, FailingService, LeaseEvent, Op};
+use swarmer_core::model::{CheckStatus, FailingService, LeaseEvent, Op, UnixMillis};
 use swarmer_core::state::test_harness::{
     TestState, check, node, own_node, register, service, update,
 };
@@ -30,7 +30,12 @@ fn tells(test: &mut TestState) -> Vec<String> {
     let names = test.state.catalog().service_names();
     let known: BTreeSet<String> = names.map(|(name, _)| name.to_owned()).collect();
     let known = known.iter().map(String::as_str).collect();
-    let news = news(&failing_now(test), &known, test.state.events(), test.time);
+    let news = news(
+        &failing_now(test),
+        &known,
+        test.state.events(),
+        UnixMillis(test.time),
+    );
     let whats = news.iter().map(|event| event.what.clone()).collect();
     for event in news {
         test.does(Op::Event(Box::new(event)));
@@ -81,7 +86,7 @@ fn the_events_tell_since_when_a_service_fails_and_after_which_loss() {
     let begun = ongoing(test.state.events());
     assert_eq!(
         (begun["web"].since, begun["web"].after.as_deref()),
-        (100 * MINUTE, None)
+        (UnixMillis(100 * MINUTE), None)
     );
     for node in ["n1", "n2", "x"] {
         set(&mut test, node, CheckStatus::Passing);

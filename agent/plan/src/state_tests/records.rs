@@ -1,7 +1,7 @@
 //! What typed records decide: which changes wake the Swarm loop, and which stacks are previews.
 
 use bytes::Bytes;
-use swarmer_core::model::Op;
+use swarmer_core::model::{Op, UnixMillis};
 use swarmer_core::state::test_harness::TestState;
 
 use crate::access::previews::{PREVIEWS, Preview, REMOVED_PREVIEWS, RemovedPreviews};
@@ -41,7 +41,7 @@ fn i5_a_stack_whose_name_only_fits_a_pattern_is_no_preview() {
     let mut test = TestState::formed();
     let mut removed = RemovedPreviews::default();
     for purged in ["shop-pr-purged", "shop-pr-reused"] {
-        removed.add(purged, 1);
+        removed.add(purged, UnixMillis(1));
     }
     let claim = Preview {
         pattern: "shop-pr-*".into(),

@@ -1,6 +1,6 @@
 //! Which unreachable members stay, and which removed ones may join again.
 
-use swarmer_core::model::{LeaseEvent, Member, NodeId, Op, RemovalReason, Role};
+use swarmer_core::model::{LeaseEvent, Member, NodeId, Op, RemovalReason, Role, UnixMillis};
 use swarmer_core::state::test_harness::{TestState, join, member};
 
 use crate::membership::returning::{AbsentNodes, Readmission, is_awaited};
@@ -205,7 +205,7 @@ fn a_cancelled_leave_is_reported_until_the_node_is_activated() {
 fn e2_old_servers_do_not_decide_about_the_nodes_of_a_recovered_cluster() {
     let epoch = |number, id| swarmer_core::state::epoch::Epoch {
         number,
-        time: 0,
+        time: UnixMillis::ZERO,
         id,
     };
     let decides = crate::membership::returning::has_authority;

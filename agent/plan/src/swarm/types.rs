@@ -5,7 +5,7 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 use swarmer_core::config::Secret;
-use swarmer_core::model::{Member, NodeId};
+use swarmer_core::model::{Member, NodeId, UnixMillis};
 
 use super::failover::FailoverView;
 use crate::spec::Node;
@@ -166,8 +166,8 @@ pub struct SwarmCopy {
     /// SHA-256 of the encrypted copy, in hexadecimal digits.
     pub digest: String,
     pub size: u64,
-    /// When the server began to make it, in Unix milliseconds.
-    pub time: u64,
+    /// When the server began to make it.
+    pub time: UnixMillis,
     /// The server that made it.
     pub node: NodeId,
     /// Where its engine managed the Swarm, `address:port`. Others will look for it there.

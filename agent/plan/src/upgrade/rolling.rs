@@ -4,10 +4,13 @@
 //! runs the upgrade can be interrupted and resumed at any moment, so every step is idempotent.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use in_place::HostUpdate;
 use serde::{Deserialize, Serialize};
-use swarmer_core::model::{ClusterStatus, Lenient, MemberSummary, NodeId, Role, cluster_status};
+use swarmer_core::model::{
+    ClusterStatus, Lenient, MemberSummary, NodeId, Role, UnixMillis, cluster_status,
+};
 use swarmer_core::state::Record;
 
 use crate::health;
@@ -22,13 +25,13 @@ mod upgrade_order;
 mod watcher;
 
 pub const ROLLING_UPGRADE: Record<RollingUpgrade> = Record::new("upgrade/roll");
-/// After this many milliseconds without a heartbeat of the driver, another command may resume the upgrade.
-const DRIVER_TIMEOUT: u64 = 20_000;
+/// After this time without a heartbeat of the driver, another command may resume the upgrade.
+const DRIVER_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// All times are in Unix milliseconds, by the clock of the machine where the command runs.
+/// All times are, by the clock of the machine where the command runs.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RollingUpgrade {
-    pub begun: u64,
+    pub begun: UnixMillis,
     pub state: UpgradeState,
     /// The machines in upgrade order, except that the current Raft leader is always the last server.
     pub machines: Vec<Machine>,
@@ -84,7 +87,7 @@ pub enum UpgradeState {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Driver {
     pub id: String,
-    pub heard: u64,
+    pub heard: UnixMillis,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -101,7 +104,7 @@ pub struct Machine {
     pub image_built: Option<u64>,
     pub step: UpgradeStep,
     /// When this step began.
-    pub since: u64,
+    pub since: UnixMillis,
     /// The services that have an extra replica during the drain, with their original replica counts.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub more: BTreeMap<String, u64>,
@@ -172,8 +175,8 @@ impl RollingUpgrade {
         }
     }
 
-    /// Extends the timeouts by the milliseconds for which the operator's machine was suspended.
-    pub fn has_slept(&mut self, time: u64) {
+    /// Extends the timeouts by the time for which the operator's machine was suspended.
+    pub fn has_slept(&mut self, time: Duration) {
         let machines = self.machines.iter_mut();
         for machine in machines.filter(|machine| machine.is_in_hand()) {
             machine.since += time;
@@ -228,11 +231,11 @@ impl RollingUpgrade {
     }
 
     /// Whether a driver other than `id` is running the upgrade.
-    pub fn is_driven_by_another(&self, id: &str, now: u64) -> bool {
+    pub fn is_driven_by_another(&self, id: &str, now: UnixMillis) -> bool {
         let finishes = self.state == UpgradeState::Paused && self.in_hand().next().is_some();
         (self.state == UpgradeState::Running || finishes)
             && self.driver.id != id
-            && now.saturating_sub(self.driver.heard) < DRIVER_TIMEOUT
+            && now - self.driver.heard < DRIVER_TIMEOUT
     }
 
     /// The names of the machines at this step, in their order.
@@ -380,7 +383,7 @@ impl Machine {
         )
     }
 
-    pub fn begins(&mut self, step: UpgradeStep, now: u64) {
+    pub fn begins(&mut self, step: UpgradeStep, now: UnixMillis) {
         self.step = step;
         self.since = now;
     }

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
+use swarmer_core::model::UnixMillis;
 use swarmer_core::state::Record;
 
 use crate::spec::Service;
@@ -27,7 +28,7 @@ const MAPS: [&str; 4] = ["Labels", "Options", "Sysctls", "DriverOpts"];
 #[serde(from = "Compact", into = "Compact")]
 pub struct Settings {
     /// When the roll was begun before which the services had them.
-    pub begun: u64,
+    pub begun: UnixMillis,
     services: BTreeMap<String, BTreeSet<String>>,
     /// How many services there was no room for.
     pub left_out: usize,
@@ -36,7 +37,7 @@ pub struct Settings {
 /// Most services have the same fields, so each is named once.
 #[derive(Clone, Serialize, Deserialize)]
 struct Compact {
-    begun: u64,
+    begun: UnixMillis,
     fields: Vec<String>,
     services: BTreeMap<String, Vec<usize>>,
     left_out: usize,
@@ -44,7 +45,7 @@ struct Compact {
 
 impl Settings {
     /// `services`: Docker's own list.
-    pub fn of(services: &[Service], begun: u64) -> Self {
+    pub fn of(services: &[Service], begun: UnixMillis) -> Self {
         let mut settings = Self {
             begun,
             ..Self::default()
@@ -188,7 +189,7 @@ mod tests {
         change(&mut spec);
         Settings::of(
             &vec![Service(json!({ "Version": { "Index": 7 }, "Spec": spec }))],
-            5,
+            UnixMillis(5),
         )
     }
 
@@ -268,7 +269,7 @@ mod tests {
         };
         let before = web(drop_health).and(web(|_| {}));
         assert_eq!(before.lost(&web(drop_health))["web"].len(), 2);
-        let removed = Settings::of(&[], 6).and(web(|_| {}));
+        let removed = Settings::of(&[], UnixMillis(6)).and(web(|_| {}));
         assert_eq!(removed.lost(&web(drop_health)), BTreeMap::new());
     }
 
@@ -285,7 +286,7 @@ mod tests {
             )
         };
         let many: Vec<Service> = (0..3000).map(service).collect();
-        let all = Settings::of(&many, 5);
+        let all = Settings::of(&many, UnixMillis(5));
         let kept = all.clone().bounded();
         assert!(SETTINGS.encode(&kept).unwrap().len() <= MOST);
         assert!(kept.left_out > 0 && kept.services.len() + kept.left_out == 3000);

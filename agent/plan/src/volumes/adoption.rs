@@ -73,6 +73,8 @@ pub fn adopt(
 
 #[cfg(test)]
 mod tests {
+    use swarmer_core::model::UnixMillis;
+
     use super::super::{BackupSize, BackupState};
     use super::*;
 
@@ -97,7 +99,7 @@ mod tests {
     #[test]
     fn v3_the_next_backup_keeps_the_adopted_snapshots() {
         let backup = |time: u64| Backup {
-            time,
+            time: UnixMillis(time),
             snapshot: time.to_string(),
             paused: 0,
             asked: false,
@@ -115,12 +117,12 @@ mod tests {
         let volume = &all.volumes["db"];
         assert!(!volume.changes_repository());
         let empty = BackupSize {
-            time: 3,
+            time: UnixMillis(3),
             bytes: 0,
             files: None,
         };
         let held = BackupState::default().shrinkage("db", volume, empty);
-        assert_eq!(held.map(|held| held.backup), Some(2));
+        assert_eq!(held.map(|held| held.backup), Some(2).map(UnixMillis));
     }
 
     #[test]

@@ -2,10 +2,11 @@
 //! for each volume, and the volume keeps its lost owner until a restore job has installed that backup (V1).
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use crate::disk_limits;
 use serde::{Deserialize, Serialize};
-use swarmer_core::model::size;
+use swarmer_core::model::{UnixMillis, size};
 
 use super::pin_records::Pins;
 use super::placement::Placement;
@@ -14,8 +15,8 @@ use super::scheduler::{Job, Next};
 use super::view::{Node, VolumesInput};
 use crate::spec::pins::groups;
 
-/// The pause after a failed attempt, in milliseconds. Each attempt downloads the whole backup.
-const RETRY_AFTER: u64 = 60_000;
+/// The pause after a failed attempt. Each attempt downloads the whole backup.
+const RETRY_AFTER: Duration = Duration::from_mins(1);
 
 /// The backup that a volume of a restored cluster waits for.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -23,8 +24,8 @@ const RETRY_AFTER: u64 = 60_000;
 pub struct AwaitedRestore {
     /// The mark of the lost directory. The wait ends when the volume has another one.
     pub lost_mark: u64,
-    /// The time of the backup, in Unix milliseconds.
-    pub time: u64,
+    /// The time of the backup.
+    pub time: UnixMillis,
     pub snapshot: String,
     pub bytes: u64,
     /// Its encrypted environment includes the repository's password.
@@ -209,7 +210,7 @@ mod tests {
                 services: &self.services,
                 planned: &[],
                 nodes: &self.nodes,
-                now: 100_000,
+                now: UnixMillis(100_000),
             };
             let names = names.iter().map(ToString::to_string).collect();
             match super::super::next(&view, &names) {
@@ -260,9 +261,13 @@ mod tests {
         assert_eq!(cluster.next(&["b"]), "Nothing");
         let time = 90_000;
         let why = "damaged".to_owned();
-        cluster
-            .volume("a")
-            .end(VolumeJobKind::Restore, Some(Failure { time, why }));
+        cluster.volume("a").end(
+            VolumeJobKind::Restore,
+            Some(Failure {
+                time: UnixMillis(time),
+                why,
+            }),
+        );
         assert!(cluster.next(&["a"]).contains("the last attempt failed"));
         assert_eq!(cluster.next(&["b"]), "restore on n0");
         cluster.volume("a").job = Some((VolumeJobKind::Restore, 1));

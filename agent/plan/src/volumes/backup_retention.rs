@@ -3,15 +3,16 @@
 //! volume suddenly shrank is held until an operator releases it.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
+use swarmer_core::model::UnixMillis;
 use swarmer_core::state::Record;
 
 use super::records::Backup;
 
-const HOUR: u64 = 3_600_000;
-/// Milliseconds between two prunes, which read the trees of all snapshots.
-pub const PRUNE_EVERY: u64 = HOUR;
+/// The time between two prunes, which read the trees of all snapshots.
+pub const PRUNE_EVERY: Duration = Duration::from_hours(1);
 /// A volume that shrinks regularly, such as a queue, must not fill the repository with held backups.
 const MOST_HELD: usize = 4;
 
@@ -71,25 +72,21 @@ impl Retention {
 }
 
 /// The hour, the day, the week and the month of a time. Weeks begin on Monday.
-fn periods(time: u64) -> [u64; 4] {
-    let day = time / (24 * HOUR);
-    let stamp = jiff::Timestamp::from_millisecond(time.cast_signed()).unwrap_or_default();
+fn periods(time: UnixMillis) -> [u64; 4] {
+    let hour = time.as_secs() / 3600;
+    let day = hour / 24;
+    let stamp = jiff::Timestamp::from_millisecond(time.0.cast_signed()).unwrap_or_default();
     let day_of_month = jiff::tz::Offset::UTC
         .to_datetime(stamp)
         .day()
         .unsigned_abs();
-    [
-        time / HOUR,
-        day,
-        (day + 3) / 7,
-        day + 1 - u64::from(day_of_month),
-    ]
+    [hour, day, (day + 3) / 7, day + 1 - u64::from(day_of_month)]
 }
 
 /// The size of the backup that was made at `time`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BackupSize {
-    pub time: u64,
+    pub time: UnixMillis,
     pub bytes: u64,
     /// Unknown for the backups that a server of version 0.2.0 has stored.
     pub files: Option<u64>,
@@ -100,7 +97,7 @@ pub struct BackupSize {
 pub struct Shrinkage {
     pub volume: String,
     /// The time of the last backup with the content.
-    pub backup: u64,
+    pub backup: UnixMillis,
     pub before: BackupSize,
     pub after: BackupSize,
     /// The volume has not shrunk, but was rolled back to a state before this backup.
@@ -129,7 +126,7 @@ pub(super) fn hold(held: &mut Vec<Shrinkage>, new: &Shrinkage) {
     });
     let limited = held.iter().filter(|old| !old.is_from_lost_cluster);
     let others = limited.map(|old| old.backup);
-    let others: BTreeSet<u64> = others.filter(|time| *time != new.backup).collect();
+    let others: BTreeSet<UnixMillis> = others.filter(|time| *time != new.backup).collect();
     if others.len() >= MOST_HELD {
         held.retain(|old| old.is_from_lost_cluster || Some(&old.backup) != others.last());
     }
@@ -155,12 +152,12 @@ pub fn kept_or_held(
 /// `backups` is sorted with the oldest first.
 pub fn kept(backups: &[Backup], retention: Retention, short: bool) -> Vec<Backup> {
     let (most, last) = if short { (2, 1) } else { (MOST_KEPT, 4) };
-    let now = backups.last().map_or(0, |newest| newest.time);
+    let now = backups.last().map_or_default(|newest| newest.time);
     let newest = || backups.iter().rev();
     let asked = newest().filter(|copy| copy.asked && !copy.before_deploy);
-    let asked = asked.filter(|copy| now.saturating_sub(copy.time) < 24 * HOUR);
+    let asked = asked.filter(|copy| now - copy.time < Duration::from_hours(24));
     let of_deploys = newest().filter(|copy| copy.before_deploy);
-    let of_deploys = of_deploys.filter(|copy| now.saturating_sub(copy.time) < 7 * 24 * HOUR);
+    let of_deploys = of_deploys.filter(|copy| now - copy.time < Duration::from_hours(7 * 24));
     let recent = newest().take(last).chain(asked.take(last));
     let recent = recent.chain(of_deploys.take(last));
     let mut staying: BTreeSet<_> = recent.map(|copy| &copy.snapshot).collect();
@@ -184,7 +181,11 @@ mod tests {
     fn size((bytes, files): (u64, u64)) -> BackupSize {
         let time = 0;
         let files = Some(files);
-        BackupSize { time, bytes, files }
+        BackupSize {
+            time: UnixMillis(time),
+            bytes,
+            files,
+        }
     }
 
     #[test]
@@ -210,13 +211,13 @@ mod tests {
                 is_rollback: false,
                 is_from_lost_cluster: false,
                 volume: "db".to_owned(),
-                backup,
+                backup: UnixMillis(backup),
                 before: size((1, 1)),
                 after: size((0, 0)),
             };
             hold(&mut held, &new);
         }
-        assert!(held.iter().map(|one| one.backup).eq([1, 2, 3, 6]));
+        assert!(held.iter().map(|one| one.backup.0).eq([1, 2, 3, 6]));
     }
 
     #[test]
@@ -224,7 +225,7 @@ mod tests {
         let mut backups = Vec::new();
         for day in 0..365 {
             backups.push(Backup {
-                time: day * 24 * HOUR,
+                time: UnixMillis::from_secs(day * 24 * 3600),
                 snapshot: day.to_string(),
                 paused: 0,
                 asked: false,
@@ -241,7 +242,7 @@ mod tests {
             );
         }
         let date = |backup: &Backup| {
-            jiff::Timestamp::from_millisecond(backup.time.cast_signed())
+            jiff::Timestamp::from_millisecond(backup.time.0.cast_signed())
                 .unwrap()
                 .strftime("%m-%d")
                 .to_string()

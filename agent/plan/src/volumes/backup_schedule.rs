@@ -1,12 +1,15 @@
 //! The backup schedule of a pinned volume: how often the volume is backed up, and when the next backup is due.
 
+use std::time::Duration;
+
 use serde::{Deserialize, Serialize};
+use swarmer_core::model::UnixMillis;
 
 use super::records::{Repository, Volume};
 
-/// The longest wait for the first backup of a volume, in milliseconds. A new database has created its files
+/// The longest wait for the first backup of a volume. A new database has created its files
 /// by then.
-const FIRST_BACKUP: u64 = 60_000;
+const FIRST_BACKUP: Duration = Duration::from_mins(1);
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
@@ -28,13 +31,13 @@ impl Default for Schedule {
     }
 }
 
-/// Whether the volume's schedule calls for a backup at `now`, in Unix milliseconds.
-pub(super) fn is_backup_due(volume: &Volume, now: u64) -> bool {
-    let every = volume.schedule.every;
+/// Whether the volume's schedule calls for a backup at `now`.
+pub(super) fn is_backup_due(volume: &Volume, now: UnixMillis) -> bool {
+    let every = Duration::from_millis(volume.schedule.every);
     let (then, pause) = match volume.backups.last() {
         Some(newest) => (newest.time, every),
         None => (volume.since, every.min(FIRST_BACKUP)),
     };
     // A timestamp from a clock that was ahead must not stop the backups.
-    every > 0 && now.abs_diff(then) >= pause
+    !every.is_zero() && now.abs_diff(then) >= pause
 }

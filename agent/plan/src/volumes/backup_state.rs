@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
-use swarmer_core::model::Fact;
+use swarmer_core::model::{Fact, UnixMillis};
 use swarmer_core::state::Record;
 
 use super::backup_retention::{
@@ -23,7 +23,7 @@ pub struct BackupStates {
     volumes: BTreeMap<String, BackupState>,
 }
 
-/// Times are Unix milliseconds. A backup is identified by its time.
+/// A backup is identified by its time.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct BackupState {
@@ -32,14 +32,14 @@ pub struct BackupState {
     pub health: BackupHealth,
     pub verification: Verification,
     /// When the last repair of the repository began.
-    pub repair_attempt: Option<u64>,
+    pub repair_attempt: Option<UnixMillis>,
     /// Snapshots from this time on are forgotten unless they are recorded. It only advances when `restic forget`
     /// has succeeded.
-    pub forget_since: Option<u64>,
+    pub forget_since: Option<UnixMillis>,
     /// Earlier snapshots are never forgotten, because the volume was unpinned when the cluster was restored, and the
     /// lost cluster may have added snapshots that are not recorded.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub keeps_before: Option<u64>,
+    pub keeps_before: Option<UnixMillis>,
     /// The host names of the servers on which a job used the repository and did not finish. Their locks are stale.
     pub interrupted: BTreeSet<String>,
     previous_settings: Option<PreviousSettings>,
@@ -57,7 +57,7 @@ pub struct BackupHealth {
     /// The last damage that was repaired.
     pub repaired: Option<Failure>,
     /// The backups that lost data through damage.
-    pub incomplete: BTreeSet<u64>,
+    pub incomplete: BTreeSet<UnixMillis>,
     /// Why the last `restic check` could not run.
     pub check_failure: Option<Failure>,
     /// Why the last `restic forget` or `restic prune` failed.
@@ -70,7 +70,7 @@ pub struct BackupHealth {
 /// The last time that backups were deleted early because the repository's disk was nearly full.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Thinning {
-    pub time: u64,
+    pub time: UnixMillis,
     pub deleted: usize,
 }
 
@@ -80,10 +80,10 @@ struct PreviousSettings {
     schedule: Schedule,
     repository: Repository,
     /// The newest backup when the settings were changed. Any later backup confirms the new settings.
-    newest: Option<u64>,
+    newest: Option<UnixMillis>,
 }
 
-fn newest(volume: &Volume) -> Option<u64> {
+fn newest(volume: &Volume) -> Option<UnixMillis> {
     volume.backups.last().map(|backup| backup.time)
 }
 
@@ -91,7 +91,7 @@ impl BackupStates {
     /// Returns the state of a volume, without what concerns backups that no longer exist.
     pub fn of(&self, name: &str, volume: &Volume) -> BackupState {
         let mut state = self.volumes.get(name).cloned().unwrap_or_default();
-        let exists = |time: u64| volume.backups.iter().any(|backup| backup.time == time);
+        let exists = |time: UnixMillis| volume.backups.iter().any(|backup| backup.time == time);
         if volume.backups.is_empty() {
             state.health = BackupHealth::default();
         }
@@ -111,7 +111,7 @@ impl BackupStates {
     }
 
     /// The times of the backups that are incomplete for any volume that is restored together with `name`.
-    pub fn incomplete_in_group(&self, name: &str, all: &Volumes) -> BTreeSet<u64> {
+    pub fn incomplete_in_group(&self, name: &str, all: &Volumes) -> BTreeSet<UnixMillis> {
         let group = backup_group(name, &all.summaries());
         let volumes = all
             .volumes
@@ -223,9 +223,9 @@ impl BackupState {
     }
 
     /// The time from which a cleanup forgets the snapshots that are not recorded. `now` is that of the new backup.
-    pub fn forgets_from(&self, now: u64) -> u64 {
+    pub fn forgets_from(&self, now: UnixMillis) -> UnixMillis {
         let since = self.forget_since.unwrap_or(now);
-        since.max(self.keeps_before.unwrap_or(0))
+        since.max(self.keeps_before.unwrap_or(UnixMillis::ZERO))
     }
 
     /// Call this before the settings of `volume` change. Settings that no backup has confirmed are not remembered.
@@ -268,11 +268,13 @@ impl Volume {
 
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
     use super::*;
 
     /// Does what a backup job does with the two records, and returns the number of thinned backups.
     fn back_up(states: &mut BackupStates, volume: &mut Volume, bytes: u64, short: bool) -> usize {
-        let time = newest(volume).unwrap_or(0) + 1;
+        let time = newest(volume).unwrap_or(UnixMillis::ZERO) + Duration::from_millis(1);
         let backup = Backup {
             time,
             snapshot: time.to_string(),
@@ -302,7 +304,7 @@ mod tests {
     }
 
     fn times(volume: &Volume) -> Vec<u64> {
-        volume.backups.iter().map(|backup| backup.time).collect()
+        volume.backups.iter().map(|backup| backup.time.0).collect()
     }
 
     #[test]
@@ -314,7 +316,10 @@ mod tests {
         assert_eq!(times(&volume), [2, 4, 5, 6, 7]);
         assert_eq!(back_up(&mut states, &mut volume, 0, true), 3);
         assert_eq!(times(&volume), [2, 8]);
-        assert_eq!(states.of("db", &volume).forget_since, Some(1));
+        assert_eq!(
+            states.of("db", &volume).forget_since,
+            Some(1).map(UnixMillis)
+        );
 
         states.edit("db", &volume, |state| state.health.held.clear());
         back_up(&mut states, &mut volume, 0, true);
@@ -343,9 +348,9 @@ mod tests {
         assert_eq!(times(&volume), [2, 3, 4, 6, 8, 11]);
 
         let mut state = states.of("db", &volume);
-        assert_eq!(state.forgets_from(11), 1);
-        state.keeps_before = Some(5);
-        assert_eq!(state.forgets_from(11), 5);
+        assert_eq!(state.forgets_from(UnixMillis(11)), UnixMillis(1));
+        state.keeps_before = Some(UnixMillis(5));
+        assert_eq!(state.forgets_from(UnixMillis(11)), UnixMillis(5));
     }
 
     #[test]
@@ -360,7 +365,10 @@ mod tests {
         volume.schedule.to.shown = "/mnt/db".to_owned();
         back_up(&mut states, &mut volume, 0, false);
         let state = states.of("db", &volume);
-        assert_eq!((state.forget_since, state.health.held), (Some(3), vec![]));
+        assert_eq!(
+            (state.forget_since, state.health.held),
+            (Some(UnixMillis(3)), vec![])
+        );
     }
 
     #[test]

@@ -1,13 +1,17 @@
 //! Backup verification: decides which slice of a repository `restic check` reads after a backup, so that all
 //! data is read once a week.
 
-use serde::{Deserialize, Serialize};
+use std::time::Duration;
 
-const HOUR: u64 = 3_600_000;
-/// Milliseconds between two automatic repairs, which read the whole repository.
-pub const REPAIR_EVERY: u64 = 6 * HOUR;
+use serde::{Deserialize, Serialize};
+use swarmer_core::model::UnixMillis;
+use swarmer_core::model::duration::millis;
+
+const HOUR: Duration = Duration::from_hours(1);
+/// The time between two automatic repairs, which read the whole repository.
+pub const REPAIR_EVERY: Duration = Duration::from_hours(6);
 /// The time for all slices. It leaves one day of the week for delays.
-const CYCLE: u64 = 6 * 24 * HOUR;
+const CYCLE: Duration = Duration::from_hours(6 * 24);
 
 /// The `number` of `count` equal parts of a repository's data, counted from 1.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -27,31 +31,34 @@ impl Slice {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Verification {
-    /// When the first slice was read, in Unix milliseconds.
-    started: u64,
+    /// When the first slice was read.
+    started: UnixMillis,
     last: Option<Slice>,
 }
 
 impl Verification {
     /// Returns the slice to read at `now`, if it cannot wait for the next backup. `every` is the backup interval
     /// in milliseconds, or 0 if backups are only made on request.
-    pub fn due(&self, every: u64, now: u64) -> Option<Slice> {
+    pub fn due(&self, every: u64, now: UnixMillis) -> Option<Slice> {
         let count = match every {
             0 => 1,
-            _ => (CYCLE / every.max(HOUR)).max(1),
+            _ => (millis(CYCLE) / every.max(millis(HOUR))).max(1),
         };
         // Slices of different counts overlap, so a new interval starts a new cycle.
         let Some(last) = self.last.filter(|last| last.count == count) else {
             return Some(Slice { number: 1, count });
         };
-        let next_backup = now.abs_diff(self.started).saturating_add(every);
-        (next_backup > last.number.saturating_mul(CYCLE) / count).then_some(Slice {
-            number: last.number % count + 1,
-            count,
-        })
+        let next_backup = now
+            .abs_diff(self.started)
+            .saturating_add(Duration::from_millis(every));
+        (next_backup > Duration::from_millis(last.number.saturating_mul(millis(CYCLE)) / count))
+            .then_some(Slice {
+                number: last.number % count + 1,
+                count,
+            })
     }
 
-    pub fn record(&mut self, slice: Slice, now: u64) {
+    pub fn record(&mut self, slice: Slice, now: UnixMillis) {
         if slice.number == 1 {
             self.started = now;
         }
@@ -65,7 +72,7 @@ mod tests {
 
     use super::*;
 
-    const WEEK: u64 = 7 * 24 * HOUR;
+    const WEEK: u64 = 7 * 24 * 3_600_000;
 
     #[test]
     fn every_slice_is_read_once_a_week_at_any_backup_interval() {
@@ -77,8 +84,8 @@ mod tests {
             // Each backup takes a moment, which delays the next one.
             let times = (0..).map(|index| index * (every + 20_000));
             for now in times.take_while(|now| *now < 5 * WEEK) {
-                if let Some(slice) = verification.due(every, now) {
-                    verification.record(slice, now);
+                if let Some(slice) = verification.due(every, UnixMillis(now)) {
+                    verification.record(slice, UnixMillis(now));
                     count = slice.count;
                     let gap = read.insert(slice.number, now).map(|before| now - before);
                     let is_weekly = |gap| (WEEK / 2..=WEEK).contains(&gap);
@@ -94,9 +101,9 @@ mod tests {
     #[test]
     fn without_a_schedule_a_requested_backup_reads_everything_once_per_cycle() {
         let mut verification = Verification::default();
-        assert_eq!(verification.due(0, 5), Some(Slice::ALL));
-        verification.record(Slice::ALL, 5);
-        assert_eq!(verification.due(0, HOUR), None);
-        assert_eq!(verification.due(0, WEEK), Some(Slice::ALL));
+        assert_eq!(verification.due(0, UnixMillis(5)), Some(Slice::ALL));
+        verification.record(Slice::ALL, UnixMillis(5));
+        assert_eq!(verification.due(0, UnixMillis::ZERO + HOUR), None);
+        assert_eq!(verification.due(0, UnixMillis(WEEK)), Some(Slice::ALL));
     }
 }

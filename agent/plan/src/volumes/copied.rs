@@ -4,7 +4,7 @@
 
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
-use swarmer_core::model::{ClusterStatus, Fact, duration, size};
+use swarmer_core::model::{ClusterStatus, Fact, UnixMillis, duration, size};
 
 use super::Summary;
 
@@ -19,8 +19,8 @@ pub struct CopiedDirectory {
     pub backup_counter: u64,
     /// `None` while the node is still reading the directory.
     pub bytes: Option<u64>,
-    /// In Unix milliseconds. `None`: the directory has no files.
-    pub newest_write: Option<u64>,
+    /// `None`: the directory has no files.
+    pub newest_write: Option<UnixMillis>,
     /// A task has started on the directory before the node stopped it, and may have written to it.
     pub was_used: bool,
     /// Why the directory cannot be read to its end.
@@ -48,9 +48,9 @@ impl CopiedDirectory {
     }
 
     /// Compares the copy with the volume's newest backup, in sentences.
-    pub fn describe(&self, volume: &Summary, now: u64) -> String {
+    pub fn describe(&self, volume: &Summary, now: UnixMillis) -> String {
         let name = &volume.name;
-        let ago = |time: u64| duration::ago(now.saturating_sub(time));
+        let ago = |time: UnixMillis| duration::ago(now - time);
         let mut text = match (self.bytes, self.newest_write) {
             _ if let Some(error) = &self.error => {
                 format!("The copy of {name} cannot be read: {error}.")

@@ -1,8 +1,10 @@
 //! Decides whether a task runs on the right directory. Each node asks a server when one of its tasks starts, and
 //! stops the task only on the server's verdict.
 
+use std::time::Duration;
+
 use serde::{Deserialize, Serialize};
-use swarmer_core::model::NodeId;
+use swarmer_core::model::{NodeId, UnixMillis};
 
 use super::pin_records::{Pins, StrayTask};
 use super::records::{Volume, VolumeRequest, Volumes};
@@ -10,10 +12,10 @@ use super::start_guard::StartRequest;
 use crate::spec::one_off::is_run;
 use crate::spec::pins::ServiceVolumes;
 
-/// An unpinned directory that is older than this many milliseconds may have data that its service needs.
-const NEW: u64 = 300_000;
-/// The difference between the clocks of two servers that is allowed for, in milliseconds.
-const CLOCK_SKEW: u64 = 2_000;
+/// An unpinned directory that is older than this may have data that its service needs.
+const NEW: Duration = Duration::from_mins(5);
+/// The difference between the clocks of two servers that is allowed for.
+const CLOCK_SKEW: Duration = Duration::from_secs(2);
 
 /// A volume's directory on the node that asks.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -75,8 +77,7 @@ pub struct DirectoryCheck<'a> {
     /// The node that asks.
     pub node: NodeId,
     pub swarm_id: &'a str,
-    /// Unix milliseconds.
-    pub now: u64,
+    pub now: UnixMillis,
 }
 
 /// Returns the unpinned volumes that `service` writes to instead of the volume `pin`, which its constraint names.
@@ -183,14 +184,17 @@ impl DirectoryCheck<'_> {
     /// Whether the service is only just starting on this directory. A service that has worked with its directory
     /// may look mistaken later, for example when its sibling is removed. Status reports it, but it keeps running.
     fn is_new(&self, directory: &Directory, service: &ServiceVolumes) -> bool {
-        let service_age = self.now.saturating_sub(service.created);
+        let service_age = self.now - service.created;
         let oldest = NEW.min(service_age.saturating_add(CLOCK_SKEW));
-        directory.age.is_some_and(|age| age <= oldest) || directory.is_empty && service_age <= NEW
+        directory
+            .age
+            .is_some_and(|age| Duration::from_millis(age) <= oldest)
+            || directory.is_empty && service_age <= NEW
     }
 
     /// Records the task as a stray, which also makes the leader look at the node in its next round. On an owner
     /// that is the entry's only purpose, and the review removes it again.
-    pub fn record(&self, pins: &mut Pins, task: &StoppedTask, now: u64) {
+    pub fn record(&self, pins: &mut Pins, task: &StoppedTask, now: UnixMillis) {
         let is_pinned = self.volumes.volumes.contains_key(&task.volume);
         for (name, volume) in &self.volumes.volumes {
             let is_affected = *name == task.volume || !is_pinned && volume.is_on(self.node);

@@ -1,6 +1,8 @@
+use std::time::Duration;
+
 use Verdict::{Allowed, Contested, Pinned, Undecided, Wrong};
 use serde_json::json;
-use swarmer_core::model::NodeId;
+use swarmer_core::model::{NodeId, UnixMillis};
 
 use super::*;
 use crate::spec::Spec;
@@ -90,7 +92,7 @@ impl World {
             services: &self.services,
             planned: &[],
             nodes: &self.nodes,
-            now: 1,
+            now: UnixMillis(1),
         }
     }
 
@@ -108,7 +110,7 @@ impl World {
             pins: &self.pins,
             node: self.nodes[node].id,
             swarm_id: self.nodes[node].swarm_id(),
-            now: NOW,
+            now: UnixMillis(NOW),
         }
     }
 
@@ -147,7 +149,12 @@ fn v1_a_task_is_stopped_only_on_a_directory_that_is_known_to_be_wrong() {
         (|_| {}, 1, Some(6), Wrong),
         (|world| world.volume().owner = None, 1, None, Allowed),
         (|world| world.pins.reviewed.clear(), 1, None, Allowed),
-        (|world| world.volume().since += 1, 1, None, Allowed),
+        (
+            |world| world.volume().since += Duration::from_millis(1),
+            1,
+            None,
+            Allowed,
+        ),
         (
             |world| world.pins.unpinning = ["old_db".into()].into(),
             1,
@@ -204,7 +211,7 @@ fn a_service_is_not_stopped_on_an_unpinned_directory_that_it_has_worked_with() {
         ("a stack deployed again", 900, Some(60_000), false, Allowed),
     ] {
         let mut world = World::new();
-        world.services[2].created = NOW - service_age;
+        world.services[2].created = UnixMillis(NOW - service_age);
         let directory = Directory {
             volume: "new_db".into(),
             service: Some("new_db".into()),
@@ -265,7 +272,7 @@ fn v4_status_names_the_directory_of_a_stopped_task() {
     for (node, expected) in [(1, "another directory on w2"), (0, "was replaced on w1")] {
         let mut world = World::new();
         let mut pins = world.pins.clone();
-        world.check(node).record(&mut pins, &task, 1);
+        world.check(node).record(&mut pins, &task, UnixMillis(1));
         world.pins = pins;
         *world.holding(node, "old_db") = Holding {
             quarantine: task.set_aside.clone(),
@@ -288,9 +295,9 @@ fn v4_status_names_a_directory_that_the_leader_set_aside_before_the_node_did() {
         set_aside: None,
     };
     let mut pins = world.pins.clone();
-    world.check(1).record(&mut pins, &task, 1);
+    world.check(1).record(&mut pins, &task, UnixMillis(1));
     pins.name_stray_data("old_db", "w2", "/aside-2");
-    world.check(1).record(&mut pins, &task, 1);
+    world.check(1).record(&mut pins, &task, UnixMillis(1));
     world.pins = pins;
     assert!(world.review().contains("/aside-2 on w2"));
 }

@@ -4,6 +4,7 @@
 //! another node, which has usually stopped it already: see [`super::directory_check`].
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use swarmer_core::model::{Finding, FindingCode, FindingSubject, list};
 
@@ -13,7 +14,7 @@ use super::view::{Node, VolumesInput};
 use crate::spec::pins::{ServiceVolumes, constraint};
 
 /// For this long, status fails because a task wrote to another directory, unless an operator acknowledges it.
-const STRAY_REPORTED: u64 = 3_600_000;
+const STRAY_REPORTED: Duration = Duration::from_hours(1);
 
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Review {
@@ -290,6 +291,6 @@ impl Pin<'_> {
 }
 
 impl StrayTask {
-    /// For this many milliseconds after the task was seen, the leader looks at its node in every round.
-    pub const WATCHED: u64 = 60_000;
+    /// For this long after the task was seen, the leader looks at its node in every round.
+    pub const WATCHED: Duration = Duration::from_mins(1);
 }

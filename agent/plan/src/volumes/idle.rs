@@ -3,6 +3,10 @@
 //! The decisions about volumes compare every volume with every service, which is costly in a large cluster.
 //! They depend only on their input and the clock, so a round skips them if the input is unchanged and nothing is due.
 
+use std::time::Duration;
+
+use swarmer_core::model::UnixMillis;
+
 use super::backup_schedule::is_backup_due;
 use super::records::Volume;
 use super::replication::PairState;
@@ -10,8 +14,8 @@ use super::view::{Node, VolumesInput};
 use crate::spec;
 use crate::spec::pins::ServiceVolumes;
 
-/// The decisions are made again after this many milliseconds, even if nothing has changed.
-const VALID_FOR: u64 = 60_000;
+/// The decisions are made again after this time, even if nothing has changed.
+const VALID_FOR: Duration = Duration::from_mins(1);
 
 /// The indexes of the records [`super::VOLUMES`] and [`super::PINS`] at the start of a round.
 pub type RecordIndexes = [u64; 2];
@@ -23,7 +27,7 @@ pub struct IdleRound {
     swarm_nodes: Vec<spec::Node>,
     services: Vec<ServiceVolumes>,
     nodes: Vec<Node>,
-    time: u64,
+    time: UnixMillis,
 }
 
 impl IdleRound {
@@ -111,7 +115,7 @@ mod tests {
             };
             let volume = Volume {
                 owner: Some(owner),
-                since: 30_000,
+                since: UnixMillis(30_000),
                 ..Volume::default()
             };
             let mut input = Self {
@@ -143,7 +147,7 @@ mod tests {
                 services: &self.services,
                 planned: &[],
                 nodes: &self.nodes,
-                now: self.now,
+                now: UnixMillis(self.now),
             }
         }
 
@@ -205,7 +209,13 @@ mod tests {
                 let time = 39_000;
                 let why = "the disk is full".to_owned();
                 let failures = &mut input.volume().failures;
-                failures.insert(VolumeJobKind::Cleanup, Failure { time, why });
+                failures.insert(
+                    VolumeJobKind::Cleanup,
+                    Failure {
+                        time: UnixMillis(time),
+                        why,
+                    },
+                );
             },
             |input| input.pins.unpinning.extend(["db".to_owned()]),
             |input| {

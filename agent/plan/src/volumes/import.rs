@@ -60,6 +60,7 @@ pub fn import_target(view: &VolumesInput<'_>, name: &str) -> Result<NodeId, Stri
 #[cfg(test)]
 mod tests {
     use serde_json::json;
+    use swarmer_core::model::UnixMillis;
 
     use super::super::{Holding, Holdings, Pins, Volumes};
     use super::*;
@@ -123,7 +124,7 @@ mod tests {
                 services: &[service],
                 planned: &[],
                 nodes: &[node(1, Some(&[])), node(2, on_second)],
-                now: 0,
+                now: UnixMillis::ZERO,
             };
             match (import_target(&view, "data"), expected) {
                 (Err(error), Err(reason)) => assert!(error.contains(reason), "{error}"),

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
-use swarmer_core::model::Finding;
+use swarmer_core::model::{Finding, UnixMillis};
 use swarmer_core::state::Record;
 
 use super::awaited::AwaitedRestore;
@@ -34,7 +34,7 @@ pub struct Pins {
 #[serde(default)]
 pub struct PinState {
     /// [`Volume::since`], which distinguishes this pin from an earlier one of the same name.
-    pub since: u64,
+    pub since: UnixMillis,
     /// The services that already used another directory at the first review, with the nodes of those
     /// directories. Their data may be the newest, so only an operator gives them the constraint.
     pub conflicts: BTreeMap<String, BTreeSet<String>>,
@@ -50,8 +50,8 @@ pub struct PinState {
 #[serde(default)]
 pub struct StrayTask {
     pub service: String,
-    /// When the task was last seen, in Unix milliseconds.
-    pub time: u64,
+    /// When the task was last seen.
+    pub time: UnixMillis,
     /// Status fails, because the task has run or has left data, and no operator has acknowledged that.
     pub is_reported: bool,
     /// The path to which that node has renamed the task's directory.
@@ -88,7 +88,7 @@ impl Pins {
     }
 
     /// The record of a volume that is being pinned. One that was pinned before keeps its key and backups.
-    pub fn new_volume(&self, name: &str, key: String, now: u64) -> Volume {
+    pub fn new_volume(&self, name: &str, key: String, now: UnixMillis) -> Volume {
         let earlier = self.unpinned.get(name).cloned().unwrap_or(Volume {
             key,
             ..Volume::default()

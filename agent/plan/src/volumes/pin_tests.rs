@@ -1,5 +1,5 @@
 use serde_json::json;
-use swarmer_core::model::NodeId;
+use swarmer_core::model::{NodeId, UnixMillis};
 
 use super::*;
 use crate::spec::pins::ServiceVolumes;
@@ -92,7 +92,7 @@ impl World {
             services: std::slice::from_ref(&self.service),
             planned: &[],
             nodes: &self.nodes,
-            now: 1,
+            now: UnixMillis(1),
         }
     }
 
@@ -261,7 +261,10 @@ fn deploys_and_rollbacks_add_the_constraint_but_run_no_job_for_it() {
     world.pins.keep_unpinned("db", &volume);
     assert!(!world.deploy(None, spec(&[PIN]), true).1);
     assert!(world.deploy(None, spec(&[PIN]), false).1);
-    assert_eq!(world.pins.new_volume("db", "new".into(), 5).key, volume.key);
+    assert_eq!(
+        world.pins.new_volume("db", "new".into(), UnixMillis(5)).key,
+        volume.key
+    );
 }
 
 #[test]

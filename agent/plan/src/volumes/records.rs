@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
-use swarmer_core::model::NodeId;
+use swarmer_core::model::{NodeId, UnixMillis};
 use swarmer_core::state::Record;
 
 use super::backup_schedule::Schedule;
@@ -22,14 +22,14 @@ pub struct Volumes {
     pub volumes: BTreeMap<String, Volume>,
 }
 
-/// The record of one pinned volume. Times are Unix milliseconds.
+/// The record of one pinned volume.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Volume {
     #[serde(rename = "home")]
     pub owner: Option<Owner>,
     /// When the volume was pinned.
-    pub since: u64,
+    pub since: UnixMillis,
     /// Whether the volume's services are stopped for a move or a restore. No node has its label meanwhile.
     pub stopped: bool,
     /// The services that are pinned to the volume.
@@ -134,7 +134,7 @@ impl Repository {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Backup {
     /// The time, which is the same for all volumes that were backed up together.
-    pub time: u64,
+    pub time: UnixMillis,
     /// The ID of restic's snapshot.
     pub snapshot: String,
     /// How long the containers were paused, in milliseconds.
@@ -160,7 +160,7 @@ pub enum VolumeRequest {
     Backup,
     Restore {
         /// The time of the backup.
-        time: u64,
+        time: UnixMillis,
         to: Option<NodeId>,
         /// Whether the owner was lost at the time of the request. If it returns in time, nothing is restored.
         lost: bool,
@@ -219,7 +219,7 @@ swarmer_core::codes! {
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Failure {
-    pub time: u64,
+    pub time: UnixMillis,
     pub why: String,
 }
 
@@ -305,7 +305,7 @@ impl Volumes {
 
     /// Drops the jobs with these IDs. The next job repeats a request that is left. Without one, a move or a
     /// restore fails, because nothing else would tell the operator if its services never start.
-    pub fn drop_jobs(&mut self, is_dropped: impl Fn(u64) -> bool, time: u64) {
+    pub fn drop_jobs(&mut self, is_dropped: impl Fn(u64) -> bool, time: UnixMillis) {
         let requested = self.volumes.values().filter_map(|volume| {
             let request = volume.request.as_ref()?;
             volume.job.filter(|(kind, _)| *kind == request.kind())
@@ -345,7 +345,7 @@ impl Volumes {
 
     /// Records a request, and cancels the job that works on the volume, together with that job's request.
     /// The other groups of a stack's backup keep their requests, so the next job backs them up.
-    pub fn ask(&mut self, name: &str, request: &VolumeRequest, time: u64) {
+    pub fn ask(&mut self, name: &str, request: &VolumeRequest, time: UnixMillis) {
         let running = self.volumes.get(name).and_then(Volume::job_id);
         let group = running.map(|_| self.linked(name));
         let cancelled = self.volumes.iter().filter(|(other, volume)| {
@@ -384,7 +384,11 @@ mod tests {
         idle.volumes.insert("db".to_owned(), Volume::default());
         assert!(idle.is_at_rest("db", &Volumes::default()), "a new volume");
         let mut requested = idle.clone();
-        requested.ask("db", &VolumeRequest::Move(NodeId::from_u128(2)), 1);
+        requested.ask(
+            "db",
+            &VolumeRequest::Move(NodeId::from_u128(2)),
+            UnixMillis(1),
+        );
         assert!(!requested.is_at_rest("db", &idle));
         assert!(requested.is_at_rest("db", &requested));
         let mut busy = idle.clone();

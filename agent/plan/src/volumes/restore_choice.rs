@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
-use swarmer_core::model::{duration, list};
+use swarmer_core::model::{UnixMillis, duration, list};
 
 use super::backup_retention::Shrinkage;
 use super::records::Volumes;
@@ -13,14 +13,14 @@ use crate::problem_code::ProblemCode;
 use crate::risks::Risk;
 
 /// By volume: the times of the backups that can be restored.
-pub type CompleteBackups = BTreeMap<String, BTreeSet<u64>>;
+pub type CompleteBackups = BTreeMap<String, BTreeSet<UnixMillis>>;
 
 /// The answer of `GET /v1/swarmer/volumes-restore-stack/NAME` and `volumes-restore-node/NAME`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct RestoreChoice {
-    /// By volume: the time of its backup, in Unix milliseconds.
-    pub times: BTreeMap<String, u64>,
+    /// By volume: the time of its backup.
+    pub times: BTreeMap<String, UnixMillis>,
     /// Sentences that the operator should read before confirming.
     pub notes: Vec<String>,
     /// The volumes that stay unavailable, because their node is lost and they have no such backup.
@@ -32,7 +32,9 @@ pub struct RestoreChoice {
 
 /// The risks of a restore whose backups nobody has named. For each volume, `restored` has its held backups and the
 /// time of the chosen one.
-pub fn loss_risks<'h>(restored: impl IntoIterator<Item = (&'h [Shrinkage], u64)>) -> Vec<Risk> {
+pub fn loss_risks<'h>(
+    restored: impl IntoIterator<Item = (&'h [Shrinkage], UnixMillis)>,
+) -> Vec<Risk> {
     let losses = restored.into_iter().flat_map(|(held, time)| {
         held.iter().filter(move |held| {
             !held.is_rollback && !held.is_from_lost_cluster && held.backup < time
@@ -51,7 +53,7 @@ pub fn loss_risks<'h>(restored: impl IntoIterator<Item = (&'h [Shrinkage], u64)>
 }
 
 /// The newest time at which all of these backups exist. Volumes without any backup do not count.
-fn newest_common<'b>(all: impl Iterator<Item = &'b BTreeSet<u64>>) -> Option<u64> {
+fn newest_common<'b>(all: impl Iterator<Item = &'b BTreeSet<UnixMillis>>) -> Option<UnixMillis> {
     let all: Vec<_> = all.filter(|times| !times.is_empty()).collect();
     let mut newest_first = all.first()?.iter().rev().copied();
     newest_first.find(|time| all.iter().all(|times| times.contains(time)))
@@ -68,7 +70,7 @@ impl RestoreChoice {
             if let Some(newer) = times.last().filter(|newest| **newest > time) {
                 choice.notes.push(format!(
                     "{name} has a backup that is {} newer, but the stack's other volumes have none from that moment. `swarmer volume restore {name}` would restore it.",
-                    duration::age(newer - time)
+                    duration::age(*newer - time)
                 ));
             }
         }
@@ -76,7 +78,7 @@ impl RestoreChoice {
     }
 
     /// Chooses the backups that were made at `time`.
-    pub fn at(time: u64, backups: &CompleteBackups) -> Self {
+    pub fn at(time: UnixMillis, backups: &CompleteBackups) -> Self {
         let mut choice = Self::default();
         for (name, times) in backups {
             if times.contains(&time) {
@@ -106,7 +108,7 @@ impl RestoreChoice {
     pub fn of_groups(all: &Volumes, complete: &CompleteBackups) -> Self {
         let summaries = all.summaries();
         let mut choice = Self::default();
-        let mut moments: BTreeMap<&String, BTreeSet<u64>> = BTreeMap::new();
+        let mut moments: BTreeMap<&String, BTreeSet<UnixMillis>> = BTreeMap::new();
         for (name, times) in complete {
             let Some(newest) = times.last() else {
                 (choice.notes).push(format!(
@@ -166,7 +168,7 @@ mod tests {
     #[test]
     fn only_a_backup_from_after_a_held_loss_is_a_risk() {
         let size = BackupSize {
-            time: 0,
+            time: UnixMillis::ZERO,
             bytes: 0,
             files: None,
         };
@@ -176,12 +178,13 @@ mod tests {
             let held = [Shrinkage {
                 is_from_lost_cluster: false,
                 volume: "db".to_owned(),
-                backup: 5,
+                backup: UnixMillis(5),
                 before: size,
                 after: size,
                 is_rollback,
             }];
             // Each volume of a group has the hold.
+            let time = UnixMillis(time);
             let found = loss_risks([(&held[..], time), (&held[..], time)]);
             assert_eq!(found.len(), risks, "{time} {is_rollback}");
         }

@@ -1,7 +1,7 @@
 use std::collections::BTreeMap;
 
 use serde_json::json;
-use swarmer_core::model::NodeId;
+use swarmer_core::model::{NodeId, UnixMillis};
 
 use super::*;
 use crate::spec::pins::ServiceVolumes;
@@ -37,7 +37,7 @@ fn on_w1(mark: u64) -> Owner {
 /// The volume `db`, with one backup.
 fn db(owner: Owner) -> BTreeMap<String, Volume> {
     let backup = Backup {
-        time: 5,
+        time: UnixMillis(5),
         snapshot: "abc".into(),
         paused: 0,
         asked: false,
@@ -55,7 +55,7 @@ fn db(owner: Owner) -> BTreeMap<String, Volume> {
 fn point(time: u64, mark: u64) -> UndoPoint {
     let previous = [("db".to_owned(), on_w1(mark))].into();
     UndoPoint {
-        time,
+        time: UnixMillis(time),
         previous,
         ..UndoPoint::default()
     }
@@ -74,7 +74,7 @@ fn with_view<T>(
         services: &[],
         planned: &[],
         nodes,
-        now: 0,
+        now: UnixMillis::ZERO,
     })
 }
 
@@ -99,14 +99,18 @@ fn v4_restores_are_undone_from_the_newest_to_the_oldest_and_only_once() {
             state.next.map(|point| point.time),
             state.undone.map(|point| point.time),
         );
-        assert_eq!(times, expected, "{what}");
+        assert_eq!(
+            times,
+            (expected.0.map(UnixMillis), expected.1.map(UnixMillis)),
+            "{what}"
+        );
     }
     for mark in 10..30 {
         restores.before_change(&db(on_w1(mark)), Some(&point(mark, mark)));
     }
-    assert!(restores.undo_points.iter().map(|one| one.time).eq(20..30));
+    assert!(restores.undo_points.iter().map(|one| one.time.0).eq(20..30));
     let pinned_again = Volume {
-        since: 30,
+        since: UnixMillis(30),
         ..Volume::default()
     };
     assert_eq!(
@@ -138,7 +142,11 @@ fn v4_a_restore_that_failed_after_replacing_the_directory_can_be_undone() {
         volume.request = request;
         volume.blocked = is_blocked.then(String::new);
         let next = restores.undo_state("db", &volume).next;
-        assert_eq!(next.unwrap().time, expected, "{stopped} {is_blocked}");
+        assert_eq!(
+            next.unwrap().time,
+            UnixMillis(expected),
+            "{stopped} {is_blocked}"
+        );
     }
 }
 
@@ -165,8 +173,8 @@ fn a_dropped_job_without_a_request_fails_until_its_services_run() {
         let mut all = Volumes { volumes };
         let has_failed = |all: &Volumes| all.volumes["db"].failures.contains_key(&kind);
         let mut cancelled = all.clone();
-        cancelled.ask("db", &VolumeRequest::Backup, 1);
-        all.drop_jobs(|id| id == 8, 1);
+        cancelled.ask("db", &VolumeRequest::Backup, UnixMillis(1));
+        all.drop_jobs(|id| id == 8, UnixMillis(1));
         assert_eq!((has_failed(&all), has_failed(&cancelled)), (fails, fails));
         assert!(all.volumes.values().all(|one| one.job.is_none()));
 
@@ -187,13 +195,13 @@ fn a_dropped_job_without_a_request_fails_until_its_services_run() {
 fn v4_an_undo_is_never_taken_for_the_restore_of_a_backup() {
     // The restore has the same time as the backup.
     let request = point(5, 1).request();
-    assert!(matches!(request, VolumeRequest::Restore { time, .. } if time != 5));
+    assert!(matches!(request, VolumeRequest::Restore { time, .. } if time != UnixMillis(5)));
     let mut volumes = db(on_w1(2));
     volumes.get_mut("db").unwrap().request = Some(request);
     let decision = with_view(volumes, &nodes(), |view| {
         next(view, &["db".to_owned()].into())
     });
-    assert_eq!(decision, Next::Start(Job::Undo(5)));
+    assert_eq!(decision, Next::Start(Job::Undo(UnixMillis(5))));
 }
 
 #[test]
@@ -237,9 +245,9 @@ fn request(backup: u64, to: Option<NodeId>, requested: u64) -> SeparateRestore {
     let progress = RestoreProgress::Requested;
     SeparateRestore {
         volume,
-        backup,
+        backup: UnixMillis(backup),
         to,
-        requested,
+        requested: UnixMillis(requested),
         progress,
     }
 }
@@ -281,12 +289,12 @@ fn a_repeated_request_joins_the_restore_and_an_unnoticed_one_fails() {
     assert!(!first.is_repeated_by(&request(5, Some(W2), 1_000)));
     assert!(!first.is_repeated_by(&request(6, None, 1_000)));
     assert!(matches!(
-        first.progress_at(61_000),
+        first.progress_at(UnixMillis(61_000)),
         RestoreProgress::Failed { .. }
     ));
     assert!(!first.is_repeated_by(&request(5, None, 61_000)));
     first.progress = RestoreProgress::Running { job: u64::MAX };
-    assert!(first.is_repeated_by(&request(5, None, 61_000)) && !first.has_expired(u64::MAX));
+    assert!(first.is_repeated_by(&request(5, None, 61_000)) && !first.has_expired(UnixMillis::MAX));
     let restores = Restores {
         separate: [("drill".to_owned(), first)].into(),
         undo_points: vec![point(1, u64::MAX)],

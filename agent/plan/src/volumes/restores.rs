@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
+use swarmer_core::model::UnixMillis;
 use swarmer_core::state::Record;
 
 use super::records::{Owner, Volume, VolumeRequest};
@@ -24,14 +25,14 @@ pub struct Restores {
     pub separate: BTreeMap<String, SeparateRestore>,
 }
 
-/// The directories that a restore in place has replaced. Times are Unix milliseconds.
+/// The directories that a restore in place has replaced.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct UndoPoint {
     /// The time of the restore, which identifies it.
-    pub time: u64,
+    pub time: UnixMillis,
     /// The time of the backup that was restored.
-    pub backup: u64,
+    pub backup: UnixMillis,
     /// By volume: its owner before the restore, and the mark of its directory there.
     pub previous: BTreeMap<String, Owner>,
     /// Where the undo has put the data that it replaced, each as `NODE:PATH`.
@@ -49,8 +50,8 @@ pub struct UndoState {
 }
 
 /// The time of the restore that a restore request with this `time` asks to undo, if it is such a request.
-pub(super) fn undone_by(time: u64) -> Option<u64> {
-    (time & UNDO != 0).then_some(time & !UNDO)
+pub(super) fn undone_by(time: UnixMillis) -> Option<UnixMillis> {
+    (time.0 & UNDO != 0).then_some(UnixMillis(time.0 & !UNDO))
 }
 
 fn is_in_use(previous: &Owner, volume: &Volume) -> bool {
@@ -61,7 +62,7 @@ fn is_in_use(previous: &Owner, volume: &Volume) -> bool {
 impl UndoPoint {
     pub fn request(&self) -> VolumeRequest {
         VolumeRequest::Restore {
-            time: self.time | UNDO,
+            time: UnixMillis(self.time.0 | UNDO),
             to: None,
             lost: false,
         }
@@ -136,8 +137,8 @@ impl Restores {
     }
 
     /// Whether restores have taken what was written at `time` out of the data that is in use now.
-    pub(super) fn has_lost(&self, name: &str, volume: &Volume, time: u64) -> bool {
-        let mut descends_from = u64::MAX;
+    pub(super) fn has_lost(&self, name: &str, volume: &Volume, time: UnixMillis) -> bool {
+        let mut descends_from = UnixMillis::MAX;
         for point in self.undo_points.iter().rev() {
             let is_in_effect = point
                 .previous

@@ -1,8 +1,9 @@
 //! Decides the next job for a group of volumes that share an owner, while no job works on them.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
-use swarmer_core::model::{NodeId, list};
+use swarmer_core::model::{NodeId, UnixMillis, list};
 
 use super::backup_schedule::is_backup_due;
 use super::left_behind::{LeftBehind, left_behind};
@@ -32,11 +33,11 @@ pub enum Job {
     Restore {
         backup_server: NodeId,
         to: NodeId,
-        time: u64,
+        time: UnixMillis,
         lost: bool,
     },
     /// Undoes the restore that was made at this time.
-    Undo(u64),
+    Undo(UnixMillis),
     /// Sets aside the volume's outdated directory on this node.
     SetAside(String, NodeId),
     /// Gives each volume a standby on the first of these nodes that can store it, with the services' images.
@@ -399,7 +400,7 @@ impl Group<'_> {
         })
     }
 
-    fn restore(&self, time: u64, to: Option<NodeId>, lost: bool) -> Result<Job, String> {
+    fn restore(&self, time: UnixMillis, to: Option<NodeId>, lost: bool) -> Result<Job, String> {
         if let Some(restore) = undone_by(time) {
             return Ok(Job::Undo(restore));
         }
@@ -463,7 +464,9 @@ impl Group<'_> {
                 _ => 10_000,
             };
             let failure = volume.failures.get(&kind);
-            failure.is_none_or(|failure| self.view.now.abs_diff(failure.time) >= pause)
+            failure.is_none_or(|failure| {
+                self.view.now.abs_diff(failure.time) >= Duration::from_millis(pause)
+            })
         })
     }
 }

@@ -1,27 +1,29 @@
 //! Decides about restores into a separate Docker volume. They only read the repository, so they run beside the
 //! jobs of the pinned volume and never change its record.
 
+use std::time::Duration;
+
 use serde::{Deserialize, Serialize};
-use swarmer_core::model::NodeId;
+use swarmer_core::model::{NodeId, UnixMillis};
 
 use super::records::Volumes;
 use super::view::{Node, VolumesInput};
 use crate::spec::pins::is_name;
 
-/// A request that no leader has started within this many milliseconds has failed, and is never started later.
-const STARTS_WITHIN: u64 = 60_000;
-/// The result of a request is kept for at least this many milliseconds after the request.
-const KEPT: u64 = 7 * 24 * 3_600_000;
+/// A request that no leader has started within this time has failed, and is never started later.
+const STARTS_WITHIN: Duration = Duration::from_mins(1);
+/// The result of a request is kept for at least this long after the request.
+const KEPT: Duration = Duration::from_hours(7 * 24);
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SeparateRestore {
     /// The pinned volume whose backup is restored.
     pub volume: String,
-    /// The time of the backup, in Unix milliseconds.
-    pub backup: u64,
+    /// The time of the backup.
+    pub backup: UnixMillis,
     pub to: Option<NodeId>,
     /// The time of the request, which identifies it.
-    pub requested: u64,
+    pub requested: UnixMillis,
     #[serde(flatten)]
     pub progress: RestoreProgress,
 }
@@ -69,8 +71,8 @@ pub fn check_separate_name(name: &str, pinned: &Volumes) -> Result<(), String> {
 }
 
 impl SeparateRestore {
-    /// The progress at `now`, in Unix milliseconds.
-    pub fn progress_at(&self, now: u64) -> RestoreProgress {
+    /// The progress at `now`.
+    pub fn progress_at(&self, now: UnixMillis) -> RestoreProgress {
         match &self.progress {
             RestoreProgress::Requested if now.abs_diff(self.requested) > STARTS_WITHIN => {
                 let reason = "no server has started the restore: check with `swarmer status` that the Swarm has a leader".to_owned();
@@ -80,14 +82,14 @@ impl SeparateRestore {
         }
     }
 
-    pub fn is_active(&self, now: u64) -> bool {
+    pub fn is_active(&self, now: UnixMillis) -> bool {
         matches!(
             self.progress_at(now),
             RestoreProgress::Requested | RestoreProgress::Running { .. }
         )
     }
 
-    pub fn has_expired(&self, now: u64) -> bool {
+    pub fn has_expired(&self, now: UnixMillis) -> bool {
         !self.is_active(now) && now.abs_diff(self.requested) > KEPT
     }
 

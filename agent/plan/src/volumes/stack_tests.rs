@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Value, json};
-use swarmer_core::model::NodeId;
+use swarmer_core::model::{NodeId, UnixMillis};
 
 use super::*;
 use crate::spec::Spec;
@@ -32,7 +32,7 @@ fn set(names: &str) -> BTreeSet<String> {
 
 fn backup(time: u64) -> Backup {
     Backup {
-        time,
+        time: UnixMillis(time),
         snapshot: time.to_string(),
         paused: 0,
         asked: false,
@@ -122,7 +122,7 @@ impl World {
             services: &self.services,
             planned: &self.planned,
             nodes: &self.nodes,
-            now: self.now,
+            now: UnixMillis(self.now),
         })
     }
 
@@ -235,8 +235,19 @@ fn the_volumes_of_a_drained_or_dead_node_stay_together() {
     let to = None;
     let lost = true;
     let requests = set("shop_a shop_b shop_c").into_iter();
-    let requests = requests.map(|name| (name, VolumeRequest::Restore { time, to, lost }));
-    world.volumes.ask_all(&requests.collect(), false, 0);
+    let requests = requests.map(|name| {
+        (
+            name,
+            VolumeRequest::Restore {
+                time: UnixMillis(time),
+                to,
+                lost,
+            },
+        )
+    });
+    world
+        .volumes
+        .ask_all(&requests.collect(), false, UnixMillis::ZERO);
     assert_eq!(world.destinations(), "n2 n2 n2");
 }
 
@@ -258,7 +269,7 @@ fn volumes_that_are_apart_move_only_on_request_and_then_in_one_job_for_each_node
     assert!(refusal.contains("on several nodes"), "{refusal}");
     let requests = world.volumes.move_requests(&names, Some(id(3))).unwrap();
     assert!(requests.keys().eq(["shop_a", "shop_b", "shop_c"]));
-    world.volumes.ask_all(&requests, true, 0);
+    world.volumes.ask_all(&requests, true, UnixMillis::ZERO);
     assert_eq!(
         world.groups(),
         ["shop_a shop_b", "shop_c", "shop_d", "blog_a"].map(set)
@@ -266,10 +277,10 @@ fn volumes_that_are_apart_move_only_on_request_and_then_in_one_job_for_each_node
     assert_eq!(world.destinations(), "n3 n3");
 
     let running = world.volumes.clone();
-    world.volumes.ask_all(&requests, true, 1);
+    world.volumes.ask_all(&requests, true, UnixMillis(1));
     assert_eq!(world.volumes, running, "a repeated command cancels nothing");
     for (name, request) in &requests {
-        world.volumes.ask(name, request, 2);
+        world.volumes.ask(name, request, UnixMillis(2));
     }
     assert_eq!(world.groups().len(), 5, "named volumes have their own jobs");
 }
@@ -315,16 +326,26 @@ fn a_backup_takes_along_the_stack_s_volumes_whose_schedules_allow_it() {
     assert!(!joins(|world| {
         let time = 0;
         let why = "no".to_owned();
-        (world.volume("shop_db")).end(VolumeJobKind::Backup, Some(Failure { time, why }));
+        (world.volume("shop_db")).end(
+            VolumeJobKind::Backup,
+            Some(Failure {
+                time: UnixMillis(time),
+                why,
+            }),
+        );
     }));
     assert!(!joins(|world| world.volumes.ask(
         "shop_db",
         &VolumeRequest::Backup,
-        0
+        UnixMillis::ZERO
     )));
     assert!(joins(|world| {
-        world.volumes.ask("shop_db", &VolumeRequest::Backup, 0);
-        world.volumes.ask("shop_files", &VolumeRequest::Backup, 0);
+        world
+            .volumes
+            .ask("shop_db", &VolumeRequest::Backup, UnixMillis::ZERO);
+        world
+            .volumes
+            .ask("shop_files", &VolumeRequest::Backup, UnixMillis::ZERO);
     }));
 }
 
@@ -336,7 +357,9 @@ fn a_request_for_one_volume_does_not_fail_the_backup_of_another() {
         volume.request = Some(VolumeRequest::Backup);
         volume.job = Some((VolumeJobKind::Backup, 1));
     }
-    world.volumes.ask("shop_db", &VolumeRequest::Move(id(2)), 0);
+    world
+        .volumes
+        .ask("shop_db", &VolumeRequest::Move(id(2)), UnixMillis::ZERO);
     let files = world.volume("shop_files");
     assert!(files.job.is_none() && files.failures.is_empty());
     assert_eq!(files.request, Some(VolumeRequest::Backup));
@@ -350,11 +373,14 @@ fn a_stack_is_restored_to_one_moment_and_a_node_with_the_least_loss() {
         world.add(name, 1, &json!({}));
     }
     let complete = |db: &[u64], files: &[u64]| -> CompleteBackups {
-        let times = [db, files, &[]].map(|times| times.iter().copied().collect());
+        let times = [db, files, &[]].map(|times| times.iter().copied().map(UnixMillis).collect());
         names.map(str::to_owned).into_iter().zip(times).collect()
     };
     let check = |choice: RestoreChoice, expected: &[u64], note: &str| {
-        assert!(choice.times.values().eq(expected), "{choice:?}");
+        assert!(
+            choice.times.values().map(|time| &time.0).eq(expected),
+            "{choice:?}"
+        );
         let notes = choice.notes.join(" ");
         assert!(
             notes.contains(note) && notes.contains("shop_new has no"),
@@ -379,7 +405,7 @@ fn a_stack_is_restored_to_one_moment_and_a_node_with_the_least_loss() {
         "different moments",
     );
     check(
-        RestoreChoice::at(5002, &usual),
+        RestoreChoice::at(UnixMillis(5002), &usual),
         &[5002],
         "shop_files has no backup from that time",
     );
@@ -392,8 +418,8 @@ fn an_undo_of_a_stack_takes_back_only_its_latest_restore() {
     for (name, time, backup) in [("shop_a", 10, 1), ("shop_b", 20, 2), ("shop_c", 21, 2)] {
         let owner = world.add(name, 1, &json!({})).owner.clone().unwrap();
         restores.undo_points.push(UndoPoint {
-            time,
-            backup,
+            time: UnixMillis(time),
+            backup: UnixMillis(backup),
             previous: BTreeMap::from([(name.to_owned(), Owner { mark: 6, ..owner })]),
             ..UndoPoint::default()
         });
@@ -406,7 +432,9 @@ fn an_undo_of_a_stack_takes_back_only_its_latest_restore() {
 fn the_backups_of_deploys_stay_for_a_week_and_displace_no_requested_backup() {
     let mut backups = Vec::new();
     let has = |backups: &[Backup], minute: u64| {
-        backups.iter().any(|backup| backup.time == minute * MINUTE)
+        backups
+            .iter()
+            .any(|backup| backup.time == UnixMillis(minute * MINUTE))
     };
     for minute in 0..8 * 24 * 60 {
         backups.push(Backup {

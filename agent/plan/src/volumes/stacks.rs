@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use swarmer_core::model::NodeId;
+use swarmer_core::model::{NodeId, UnixMillis};
 
 use super::backup_schedule::is_backup_due;
 use super::records::{Volume, VolumeJobKind, VolumeRequest, Volumes};
@@ -61,7 +61,7 @@ impl Volumes {
         &mut self,
         requests: &BTreeMap<String, VolumeRequest>,
         with_stack: bool,
-        time: u64,
+        time: UnixMillis,
     ) {
         let is_recorded = |(name, request): (&String, &VolumeRequest)| {
             let volume = self.volumes.get(name);

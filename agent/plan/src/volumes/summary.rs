@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crate::volumes::BACKUP_HEALTH;
 use serde::{Deserialize, Serialize};
-use swarmer_core::model::{ClusterStatus, Fact, NodeId, duration};
+use swarmer_core::model::{ClusterStatus, Fact, NodeId, UnixMillis, duration};
 
 use super::backup_state::BackupHealth;
 use super::records::{Backup, BlockedCode, Failure, Volume, VolumeJobKind, VolumeRequest, Volumes};
@@ -21,7 +21,7 @@ pub struct Summary {
     #[serde(rename = "home")]
     pub owner: String,
     pub node: Option<NodeId>,
-    pub since: u64,
+    pub since: UnixMillis,
     pub services: BTreeSet<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub stack: Option<String>,
@@ -99,12 +99,12 @@ impl Summary {
     }
 
     /// Describes in a sentence what is lost if the volume's owner does not return.
-    pub fn loss(&self, now: u64) -> String {
+    pub fn loss(&self, now: UnixMillis) -> String {
         let name = &self.name;
         match &self.newest {
             Some(copy) => format!(
                 "The newest backup of {name} is {} old. `swarmer volume restore {name}` restores it and loses what was written since.",
-                duration::age(now.saturating_sub(copy.time))
+                duration::age(now - copy.time)
             ),
             None => format!("There is no backup of {name}."),
         }

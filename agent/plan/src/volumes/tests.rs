@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use serde_json::json;
-use swarmer_core::model::NodeId;
+use swarmer_core::model::{NodeId, UnixMillis};
 
 use super::*;
 use crate::spec::Spec;
@@ -26,7 +26,7 @@ struct World {
 
 fn copy(time: u64) -> Backup {
     Backup {
-        time,
+        time: UnixMillis(time),
         snapshot: time.to_string(),
         paused: 0,
         asked: false,
@@ -97,7 +97,7 @@ impl World {
             services: std::slice::from_ref(&self.service),
             planned: &[],
             nodes: &self.nodes,
-            now: self.now,
+            now: UnixMillis(self.now),
         };
         next(&view, &["db".to_owned()].into())
     }
@@ -166,14 +166,14 @@ fn v1_a_lost_home_is_replaced_only_on_request() {
     let time = 0;
     let lost = true;
     world.volume.request = Some(VolumeRequest::Restore {
-        time,
+        time: UnixMillis(time),
         to: None,
         lost,
     });
     world.starts(Job::Restore {
         backup_server: S1,
         to: W2,
-        time,
+        time: UnixMillis(time),
         lost,
     });
     // The owner's disk has returned under another node ID.
@@ -222,9 +222,13 @@ fn copies_follow_the_schedule_and_wait_after_a_failure() {
     world.starts(Job::Backup { backup_server: S1 });
     let time = world.now;
     let why = "full".to_owned();
-    world
-        .volume
-        .end(VolumeJobKind::Backup, Some(Failure { time, why }));
+    world.volume.end(
+        VolumeJobKind::Backup,
+        Some(Failure {
+            time: UnixMillis(time),
+            why,
+        }),
+    );
     assert_eq!(world.next(), Next::Nothing);
     world.now += 5 * MINUTE;
     world.starts(Job::Backup { backup_server: S1 });
@@ -244,7 +248,7 @@ fn hourly_and_daily_copies_stay_for_a_month_of_copies() {
         backups
             .iter()
             .rev()
-            .map(|copy| (newest - copy.time) / MINUTE / 60)
+            .map(|copy| (newest - copy.time.0) / MINUTE / 60)
             .collect()
     };
     assert_eq!(
@@ -275,8 +279,8 @@ fn hourly_and_daily_copies_stay_for_a_month_of_copies() {
 fn no_wish_ends_without_a_word_and_who_can_not_move_is_copied() {
     let volumes = [("db".to_owned(), World::settled().volume)].into();
     let mut all = Volumes { volumes };
-    all.ask("db", &VolumeRequest::Backup, 1);
-    all.ask("db", &VolumeRequest::Evacuate(Vec::new()), 2);
+    all.ask("db", &VolumeRequest::Backup, UnixMillis(1));
+    all.ask("db", &VolumeRequest::Evacuate(Vec::new()), UnixMillis(2));
     let volume = all.volumes.get_mut("db").unwrap();
     let failure = volume.failures[&VolumeJobKind::Backup].clone();
     assert_eq!(

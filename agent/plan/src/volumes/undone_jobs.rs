@@ -46,6 +46,7 @@ pub fn undone_jobs(
 #[cfg(test)]
 mod tests {
     use serde_json::json;
+    use swarmer_core::model::UnixMillis;
 
     use super::super::records::{Owner, Volume};
     use super::super::restores::UndoPoint;
@@ -97,8 +98,8 @@ mod tests {
             .iter()
             .zip(0..)
             .map(|((time, backup), mark)| UndoPoint {
-                time: time * 1000,
-                backup: backup * 1000,
+                time: UnixMillis(time * 1000),
+                backup: UnixMillis(backup * 1000),
                 previous: [("data".to_owned(), owner(mark))].into(),
                 ..UndoPoint::default()
             });

@@ -3,7 +3,7 @@
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
-use swarmer_core::model::NodeId;
+use swarmer_core::model::{NodeId, UnixMillis};
 
 use super::directory_check::mistaken_mounts;
 use super::holdings::{Holding, Holdings, ImmovableMount};
@@ -36,8 +36,8 @@ pub struct VolumesInput<'a> {
     /// The services that deploys are about to write. Only the choice of a new owner considers them.
     pub planned: &'a [ServiceVolumes],
     pub nodes: &'a [Node],
-    /// The current time, in Unix milliseconds.
-    pub now: u64,
+    /// The current time.
+    pub now: UnixMillis,
 }
 
 /// The images that the services of new volumes may be unable to pull: a deploy gives every other image a digest.

@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::{Duration, Instant, SystemTime};
 
 use jiff::Timestamp;
+use swarmer_core::model::UnixMillis;
 
 /// Raft's heartbeats and the ticks of background loops are aligned to multiples of this interval, because an idle agent
 /// spends most of its CPU time on waking up.
@@ -38,10 +39,10 @@ pub fn wall() -> SystemTime {
     SystemTime::now()
 }
 
-/// Wall time in Unix milliseconds.
-pub fn unix_millis() -> u64 {
+/// Wall time.
+pub fn unix_millis() -> UnixMillis {
     let since = wall().duration_since(SystemTime::UNIX_EPOCH);
-    u64::try_from(since.unwrap_or_default().as_millis()).unwrap_or(u64::MAX)
+    UnixMillis::ZERO + since.unwrap_or_default()
 }
 
 /// The time until the wall clock reaches the next multiple of `period`. It never exceeds `period`, even if the clock
@@ -64,9 +65,9 @@ fn shortened(pause: Duration, period: Duration, now: SystemTime) -> Duration {
     }
 }
 
-/// Unix milliseconds in UTC, as in `2017-08-08 02:55:10`.
-pub fn utc(unix_millis: u64) -> String {
-    let time = Timestamp::from_millisecond(unix_millis.try_into().unwrap_or_default());
+/// A time in UTC, as in `2017-08-08 02:55:10`.
+pub fn utc(time: UnixMillis) -> String {
+    let time = Timestamp::from_millisecond(time.0.try_into().unwrap_or_default());
     time.unwrap_or_default().strftime("%F %T").to_string()
 }
 
@@ -93,6 +94,6 @@ mod tests {
 
     #[test]
     fn times_have_leading_zeros() {
-        assert_eq!(utc(1_502_160_910_999), "2017-08-08 02:55:10");
+        assert_eq!(utc(UnixMillis(1_502_160_910_999)), "2017-08-08 02:55:10");
     }
 }

@@ -96,7 +96,7 @@ pub(super) fn property(unit: &str, name: &str) -> String {
 pub(super) fn start(verb: &str, unit: &str) -> Result<(), String> {
     // systemd refuses to start a unit that was started too often.
     run("systemctl", &["reset-failed", unit]);
-    let began = clock::unix_millis() / 1000;
+    let began = clock::unix_millis().as_secs();
     let outcome = run("systemctl", &[verb, unit]);
     if outcome.is_success {
         return Ok(());

@@ -87,7 +87,7 @@ pub(super) fn repair() -> Result<(), Failure> {
         return Ok(());
     }
     let earlier: Vec<u64> = serde_json::from_str(&files::lossy(REPAIRS)).unwrap_or_default();
-    let Some(repairs) = host_dns::next_repair(&earlier, clock::unix_millis() / 1000) else {
+    let Some(repairs) = host_dns::next_repair(&earlier, clock::unix_millis().as_secs()) else {
         eprintln!(
             "Another program keeps rewriting {RESOLV_CONF}, so the agent is not added again."
         );

@@ -6,7 +6,7 @@
 use std::fs;
 use std::time::UNIX_EPOCH;
 
-use swarmer_core::model::duration;
+use swarmer_core::model::UnixMillis;
 use swarmer_plan::volumes::replication::{Device, Disk};
 
 use super::drbd::{self, Drbd};
@@ -52,12 +52,12 @@ impl Comparison {
         })
     }
 
-    /// When the running comparison began, in Unix milliseconds.
-    pub(super) fn since(&self) -> Option<u64> {
+    /// When the running comparison began.
+    pub(super) fn since(&self) -> Option<UnixMillis> {
         let file = self.0.file(FILE);
         fs::read_to_string(&file).ok()?.parse::<u64>().ok()?;
         let written = fs::metadata(file).ok()?.modified().ok()?;
-        Some(duration::millis(written.duration_since(UNIX_EPOCH).ok()?))
+        Some(UnixMillis::ZERO + written.duration_since(UNIX_EPOCH).ok()?)
     }
 
     /// The caller is the standby of an owner that has mounted its replica.

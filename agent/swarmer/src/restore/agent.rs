@@ -10,6 +10,7 @@ use swarmer_cli::client::poll::{self, Poll};
 use swarmer_cli::client::volumes::VOLUMES;
 use swarmer_cli::failure::Failure;
 use swarmer_cli::terminal::output;
+use swarmer_core::model::UnixMillis;
 use swarmer_node::restore::{AwaitedVolume, Installed, OnStep};
 use swarmer_plan::volumes::{BlockedCode, Summary, VolumeJobKind};
 use swarmer_runtime::http_client::AgentClient;
@@ -27,7 +28,7 @@ pub(crate) enum VolumeResult {
     Restored {
         name: String,
         node: String,
-        backup_time: u64,
+        backup_time: UnixMillis,
     },
     Waiting {
         name: String,

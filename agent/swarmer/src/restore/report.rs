@@ -6,7 +6,7 @@ use serde_json::json;
 use swarmer_cli::failure::Failure;
 use swarmer_cli::restore::services::{self, NotRunning};
 use swarmer_cli::terminal::output;
-use swarmer_core::model::{duration, size};
+use swarmer_core::model::{UnixMillis, duration, size};
 use swarmer_node::restore::{Download, Installed, Machine};
 use swarmer_plan::proxy::zone::ZONE;
 use swarmer_plan::restore::new_keys::OLD_BACKUPS;
@@ -19,8 +19,8 @@ const REHEARSAL: [&str; 2] = [
     "Warning: its hosts get the original cluster's keys, secrets and backup credentials. A service that you start uses its real credentials, for example to send mail.",
 ];
 
-fn when(time: u64) -> String {
-    let age = clock::unix_millis().saturating_sub(time);
+fn when(time: UnixMillis) -> String {
+    let age = clock::unix_millis() - time;
     format!("{} UTC, {}", clock::utc(time), duration::ago(age))
 }
 

@@ -1,5 +1,7 @@
 //! Sends requests to an agent, and turns its refusals into failures.
 
+use std::time::Duration;
+
 use bytes::Bytes;
 use serde::de::DeserializeOwned;
 use swarmer_api::responses::NO_LEADER_CODE;
@@ -52,7 +54,7 @@ pub(crate) async fn ask_anyway(client: &AgentClient, path: &str) -> Result<Answe
     }
     let more = if path.contains('?') { '&' } else { '?' };
     let answer = get(client, &format!("{path}{more}stale")).await?;
-    let contact = ago(answer.contact.unwrap_or(NEVER));
+    let contact = ago(Duration::from_millis(answer.contact.unwrap_or(NEVER)));
     output::note(&format!(
         "The cluster has no leader, so this data from {} may be outdated. Last contact with a leader: {contact}.",
         answer.from
@@ -72,7 +74,7 @@ pub(crate) fn note_stale(answer: &Answer) {
     output::note(&format!(
         "This data is from the local state of {}, and may be outdated. Last contact with a leader: {}.",
         answer.from,
-        ago(answer.contact.unwrap_or(NEVER))
+        ago(Duration::from_millis(answer.contact.unwrap_or(NEVER)))
     ));
 }
 

@@ -9,7 +9,7 @@ use swarmer_core::model::list;
 use swarmer_plan::deploys::verdict::{DeployResult, Report, rollback_timeout};
 use swarmer_plan::deploys::{DeployState, DeploySummary};
 use swarmer_plan::problem_code::ProblemCode;
-use swarmer_plan::stacks::stack_changes::{StackPlan, StackProblem};
+use swarmer_plan::stacks::stack_changes::StackPlan;
 use swarmer_runtime::http_client::{AgentClient, Target, escape_path};
 use swarmer_runtime::task::clock;
 

@@ -6,6 +6,7 @@ use base64::prelude::{BASE64_STANDARD, Engine as _};
 use clap::{ArgAction::SetTrue, Subcommand};
 use serde_json::{Value, json};
 use swarmer_core::config::decode;
+use swarmer_core::model::UnixMillis;
 use swarmer_plan::proxy::{BY_HAND, is_public, is_same_ca};
 use swarmer_runtime::disk::bounded::{self, DEFAULT_LIMIT, MIB};
 use swarmer_runtime::http_client::{AgentClient, escape_path};
@@ -159,7 +160,7 @@ fn removal_costs(proxy: &Value, in_service: &[Value], name: &str) -> Vec<String>
 
 fn is_valid_and_public(certificate: &Value) -> bool {
     let ends = certificate["Ends"].as_u64().unwrap_or(0);
-    ends > clock::unix_millis() / 1000 && certificate["By"].as_str().is_some_and(is_public)
+    ends > clock::unix_millis().as_secs() && certificate["By"].as_str().is_some_and(is_public)
 }
 
 /// The host names whose valid public certificates go out of service if `ca` is chosen.
@@ -332,7 +333,7 @@ pub(super) fn retained(proxy: &Value) -> String {
 fn time(unix_seconds: &Value) -> String {
     let time = unix_seconds
         .as_u64()
-        .map(|seconds| clock::utc(seconds.saturating_mul(1000)));
+        .map(|seconds| clock::utc(UnixMillis::from_secs(seconds)));
     time.unwrap_or_default()
 }
 

@@ -6,6 +6,7 @@ use std::fmt::Write as _;
 use clap::Args;
 use serde::Serialize;
 use swarmer_api::swarm::{PublishedPort, ServiceOverview, TaskOverview};
+use swarmer_core::model::UnixMillis;
 use swarmer_core::model::duration::age;
 use swarmer_plan::health::service_health::{Health, Mode};
 use swarmer_plan::spec::image::ImageRef;
@@ -130,7 +131,7 @@ fn short_list(items: &[String], separator: &str) -> String {
     }
 }
 
-fn render(listed: &[Listed], now: u64) -> String {
+fn render(listed: &[Listed], now: UnixMillis) -> String {
     let headings = [
         "SERVICE", "REPLICAS", "HEALTH", "RESTARTS", "IMAGE", "NODES", "URL", "PORTS",
     ];
@@ -196,7 +197,7 @@ fn health(service: &ServiceOverview) -> &'static str {
     }
 }
 
-fn task_table(tasks: &[TaskOverview], now: u64) -> Table {
+fn task_table(tasks: &[TaskOverview], now: UnixMillis) -> Table {
     let mut table = Table::new(&[
         "TASK", "SLOT", "NODE", "STATE", "FOR", "CPU", "MEMORY", "IMAGE", "ERROR",
     ]);
@@ -210,7 +211,7 @@ fn task_table(tasks: &[TaskOverview], now: u64) -> Table {
             slot.unwrap_or_default(),
             task.node.clone(),
             state.to_owned(),
-            age(now.saturating_sub(task.since)),
+            age(now - task.since),
             cpu.unwrap_or_default(),
             task.usage.memory_bytes.map_or_default(size),
             ImageRef(&task.image).short().to_owned(),
@@ -298,6 +299,6 @@ shop_web is failing: exit (1) [2J
 TASK          SLOT  NODE  STATE    FOR  CPU    MEMORY  IMAGE           ERROR
 abcdefghijkl  1     w1    running  9 s  12.5%  3 MB    shop@sha256:ab  -
 ";
-        assert_eq!(render(&[listed], 10_000), expected);
+        assert_eq!(render(&[listed], UnixMillis(10_000)), expected);
     }
 }

@@ -5,8 +5,8 @@ use std::time::Duration;
 use clap::{ArgAction::SetTrue, Args, Subcommand};
 use serde::Deserialize;
 use serde_json::{Value, json};
-use swarmer_core::model::duration;
 pub(crate) use swarmer_core::model::duration::parse_with_days as age;
+use swarmer_core::model::{UnixMillis, duration};
 
 use crate::client::connect::{self, Connect};
 use crate::failure::Failure;
@@ -390,7 +390,7 @@ fn show_policy(rules: &[Retention], connect: &Connect<'_>) -> Result<(), Failure
             rule.repository.clone(),
             rule.keep.map_or_default(|keep| keep.to_string()),
             rule.older_than
-                .map_or_default(|age| duration::age(age * 1000)),
+                .map_or_default(|age| duration::age(Duration::from_secs(age))),
         ]);
     }
     output::raw(table.render().as_bytes())
@@ -398,11 +398,7 @@ fn show_policy(rules: &[Retention], connect: &Connect<'_>) -> Result<(), Failure
 
 /// `then` is in Unix seconds.
 fn since(then: u64) -> String {
-    let now = clock::unix_millis();
-    format!(
-        "{} ago",
-        duration::age(now.saturating_sub(then.saturating_mul(1000)))
-    )
+    duration::ago(clock::unix_millis() - UnixMillis::from_secs(then))
 }
 
 #[cfg(test)]

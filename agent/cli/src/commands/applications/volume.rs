@@ -9,6 +9,8 @@ mod replicate;
 mod restore;
 mod several;
 
+use std::time::Duration;
+
 use adopt::AdoptArguments;
 use backups::{companions, names};
 use clap::{Args, Subcommand};
@@ -17,7 +19,7 @@ use restore::RestoreArguments;
 use serde_json::{Value, json};
 use swarmer_api::responses::VolumeDetails;
 use swarmer_compose::{directory_volume, mount_key};
-use swarmer_core::model::duration;
+use swarmer_core::model::{UnixMillis, duration};
 use swarmer_plan::volumes::{Summary, VolumeJobKind};
 use swarmer_runtime::http_client::{AgentClient, Request, escape};
 use swarmer_runtime::task::clock;
@@ -372,8 +374,8 @@ async fn forget(
     output::json_or_line(json, &json!({ "forgotten": volume }), &text)
 }
 
-fn ago(time: u64) -> String {
-    duration::ago(clock::unix_millis().saturating_sub(time))
+fn ago(time: UnixMillis) -> String {
+    duration::ago(clock::unix_millis() - time)
 }
 
 async fn list(client: &AgentClient, volume: Option<&str>, json: bool) -> Result<(), Failure> {
@@ -427,7 +429,7 @@ fn volumes(all: &[Summary]) -> String {
                 .map_or("none".to_owned(), |backup| ago(backup.time)),
             match volume.every {
                 0 => "off".to_owned(),
-                every => duration::age(every),
+                every => duration::age(Duration::from_millis(every)),
             },
             Vec::from_iter(volume.services.clone()).join(","),
             state,

@@ -7,7 +7,7 @@ use clap::Subcommand;
 use futures_util::future::try_join_all;
 use serde_json::json;
 use swarmer_api::responses::{AlertSettings, AlertTarget, AlertTest, AlertTests, FailedConnection};
-use swarmer_core::model::duration;
+use swarmer_core::model::{UnixMillis, duration};
 use swarmer_plan::alerts::HEARTBEAT_NAME;
 use swarmer_plan::alerts::targets::check_name;
 use swarmer_runtime::http_client::{AgentClient, Request};
@@ -182,7 +182,7 @@ async fn change(client: &AgentClient, request: Request<'_>) -> Result<AlertSetti
     connect::parse(&connect::ask(client, request).await?)
 }
 
-fn mute_notice(until: u64) -> String {
+fn mute_notice(until: UnixMillis) -> String {
     let until = clock::utc(until);
     format!("Alerts are muted until {until} UTC. End the mute with `swarmer alert mute --off`.")
 }
@@ -193,7 +193,7 @@ fn note_mute(settings: &AlertSettings) {
     }
 }
 
-fn render(settings: &AlertSettings, now: u64) -> String {
+fn render(settings: &AlertSettings, now: UnixMillis) -> String {
     if settings.targets.is_empty() && settings.heartbeat.is_none() {
         return format!("The cluster has no alert targets. {ADD_A_TARGET}");
     }
@@ -216,9 +216,9 @@ fn render(settings: &AlertSettings, now: u64) -> String {
     table.render().trim_end().to_owned()
 }
 
-fn delivery_state(target: &AlertTarget, now: u64) -> String {
+fn delivery_state(target: &AlertTarget, now: UnixMillis) -> String {
     let delivery = &target.delivery;
-    let elapsed = |time: u64| duration::age(now.saturating_sub(time));
+    let elapsed = |time: UnixMillis| duration::age(now - time);
     match (delivery.failing_since, delivery.delivered) {
         (Some(since), _) => {
             let error = delivery.error.as_deref().unwrap_or_default();

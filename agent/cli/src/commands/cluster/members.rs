@@ -1,5 +1,7 @@
 //! `swarmer members`.
 
+use std::time::Duration;
+
 use clap::{ArgAction::SetTrue, Args, Subcommand};
 use serde_json::{Value, json};
 
@@ -80,7 +82,7 @@ async fn list(connect: &Connect<'_>) -> Result<(), Failure> {
             member.raft_role(),
             format!("{}:{}", member.address, member.ports.rpc),
             status_text::state(&status, member).to_owned(),
-            age(member.since),
+            age(Duration::from_millis(member.since)),
             member.services.to_string(),
             member.version.clone(),
         ]);

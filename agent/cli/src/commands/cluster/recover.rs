@@ -106,7 +106,7 @@ async fn wait_for_writes(
 async fn recent_recovery(client: &AgentClient) -> Option<Recovered> {
     let newest: Option<Recovered> = connect::read(client, NEWEST).await.ok()?;
     let newest = newest?;
-    let age = Duration::from_millis(clock::unix_millis().saturating_sub(newest.time));
+    let age = clock::unix_millis() - newest.time;
     let newest = if newest.writable {
         newest
     } else if age < TIMEOUT {

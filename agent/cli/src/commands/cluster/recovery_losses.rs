@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use swarmer_core::model::duration;
+use swarmer_core::model::{UnixMillis, duration};
 use swarmer_plan::losses::{Losses, LostVolume};
 use swarmer_runtime::http_client::AgentClient;
 use swarmer_runtime::task::clock;
@@ -42,7 +42,7 @@ pub(crate) async fn print(client: &AgentClient, json: bool) -> Result<Losses, Fa
     Ok(losses)
 }
 
-fn volume(lost: &LostVolume, now: u64) -> String {
+fn volume(lost: &LostVolume, now: UnixMillis) -> String {
     let LostVolume { name, node, .. } = lost;
     if let Some(replica) = &lost.replica {
         return format!(
@@ -57,7 +57,7 @@ fn volume(lost: &LostVolume, now: u64) -> String {
         );
     };
     let time = clock::utc(backup.time);
-    let age = duration::ago(now.saturating_sub(backup.time));
+    let age = duration::ago(now - backup.time);
     if !lost.is_checked {
         return format!(
             "Volume {name} was on {node}. Its backups are still being checked.\n  \
@@ -71,7 +71,7 @@ fn volume(lost: &LostVolume, now: u64) -> String {
     )
 }
 
-fn text(losses: &Losses, now: u64) -> String {
+fn text(losses: &Losses, now: UnixMillis) -> String {
     let mut items: Vec<String> = losses
         .volumes
         .iter()
@@ -118,7 +118,7 @@ mod tests {
             name: "shop_db".to_owned(),
             node: "s2".to_owned(),
             backup: Some(Backup {
-                time: 0,
+                time: UnixMillis::ZERO,
                 snapshot: "270d9145abcdef".to_owned(),
                 paused: 0,
                 asked: false,
@@ -128,13 +128,16 @@ mod tests {
             is_checked: true,
             replica: None,
         };
-        assert!(volume(&lost, 0).ends_with("swarmer volume restore shop_db --backup 270d9145"));
+        assert!(
+            volume(&lost, UnixMillis::ZERO)
+                .ends_with("swarmer volume restore shop_db --backup 270d9145")
+        );
         lost.is_checked = false;
-        assert!(volume(&lost, 0).ends_with("swarmer volume restore shop_db"));
+        assert!(volume(&lost, UnixMillis::ZERO).ends_with("swarmer volume restore shop_db"));
         lost.backup = None;
-        assert!(volume(&lost, 0).contains("no complete backup"));
+        assert!(volume(&lost, UnixMillis::ZERO).contains("no complete backup"));
         lost.replica = Some("s1".to_owned());
-        assert!(volume(&lost, 0).ends_with("swarmer volume promote shop_db s1"));
-        assert!(text(&Losses::default(), 0).contains("may be incomplete"));
+        assert!(volume(&lost, UnixMillis::ZERO).ends_with("swarmer volume promote shop_db s1"));
+        assert!(text(&Losses::default(), UnixMillis::ZERO).contains("may be incomplete"));
     }
 }

@@ -20,7 +20,7 @@ use crate::failure::Failure;
 use crate::terminal::table::clean;
 use crate::terminal::{output, status_text};
 use swarmer_api::swarm::ServiceOverview;
-use swarmer_core::model::{EventSummary, Finding, FindingSubject};
+use swarmer_core::model::{EventSummary, Finding, FindingSubject, UnixMillis};
 use swarmer_runtime::http_client::{AgentClient, escape_path};
 use swarmer_runtime::task::clock;
 
@@ -41,15 +41,14 @@ pub struct Arguments {
     limit: u32,
     /// Show only what has happened since this time: an age such as 24h, or a time such as 2026-01-02T13:00:00Z
     #[arg(long, value_name = "TIME", value_parser = since)]
-    since: Option<u64>,
+    since: Option<UnixMillis>,
     /// Show long texts in full, and the logs of all crashes
     #[arg(long)]
     details: bool,
 }
 
-/// In Unix milliseconds.
-fn since(text: &str) -> Result<u64, &'static str> {
-    logs::time(text).map(|nanos| u64::try_from(nanos / 1_000_000).unwrap_or(0))
+fn since(text: &str) -> Result<UnixMillis, &'static str> {
+    logs::time(text).map(|nanos| UnixMillis((nanos / 1_000_000).try_into().unwrap_or(0)))
 }
 
 pub(crate) async fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<(), Failure> {
@@ -71,7 +70,7 @@ pub(crate) async fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<
         events = read_events(&client, &subjects, arguments.limit, is_deployer).await?;
     }
     is_unknown &= events.is_empty();
-    let since = arguments.since.unwrap_or(0);
+    let since = arguments.since.unwrap_or(UnixMillis::ZERO);
     let is_cut_off = events.len() >= arguments.limit as usize
         && events.last().is_some_and(|oldest| oldest.time >= since);
     events.retain(|event| event.time >= since);
@@ -290,7 +289,7 @@ mod tests {
     fn an_event_has_its_evidence_and_its_cause() {
         let event = EventSummary {
             index: 12,
-            time: 1_700_000_000_000,
+            time: UnixMillis(1_700_000_000_000),
             what: "s1 is unreachable".to_owned(),
             seen: "its lease expired".to_owned(),
             by: "the leader".to_owned(),

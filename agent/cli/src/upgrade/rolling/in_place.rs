@@ -117,7 +117,7 @@ impl Orchestrator<'_> {
         let command = hand.command_state(machine.update.progress)?;
         let unchanged = hand.unchanged_for(command, host);
         let exit = hand.exit_text();
-        let took = Duration::from_millis(clock::unix_millis().saturating_sub(machine.since));
+        let took = clock::unix_millis() - machine.since;
         if command == CommandState::Succeeded && machine.update.progress != Progress::Succeeded {
             self.change(machine, |machine| {
                 machine.update.progress = Progress::Succeeded

@@ -152,7 +152,7 @@ impl LeaderMemory {
         let renewal = inner.table.heard(node, stream, now, lease);
         inner.renewed.insert(node, now);
         if let Some(mut report) = report {
-            compare_clocks(&mut report, clock::unix_millis());
+            compare_clocks(&mut report, clock::unix_millis().0);
             inner.reports.insert(node, report);
         }
         renewal

@@ -5,9 +5,10 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
+use std::time::Duration;
 
 use swarmer_api::swarm::{PublishedPort, ServiceOverview, TaskOverview, Usage};
-use swarmer_core::model::Finding;
+use swarmer_core::model::{Finding, UnixMillis};
 use swarmer_core::state::State;
 use swarmer_plan::deploys::finished::{failure_code, is_finished};
 use swarmer_plan::health::crashes::Crash;
@@ -43,8 +44,8 @@ pub struct ClusterNode {
 /// The cluster's members by their node IDs in the Swarm.
 pub type ClusterNodes = BTreeMap<String, ClusterNode>;
 
-/// For this many milliseconds after a task has changed, a problem can appear without another change.
-const SETTLING: u64 = 40_000;
+/// For this long after a task has changed, a problem can appear without another change.
+const SETTLING: Duration = Duration::from_secs(40);
 
 #[derive(Default)]
 pub struct ServiceProblems {
@@ -110,7 +111,7 @@ impl LocalEngine {
                 .collect(),
             ..ServiceProblems::default()
         };
-        let is_recent = |task: &Task| now.saturating_sub(task.since()) < SETTLING;
+        let is_recent = |task: &Task| now - task.since() < SETTLING;
         let is_changing = tasks.iter().any(is_recent);
         let tasks = TasksByService::new(&tasks);
         let nodes = node_states(&nodes, members);
@@ -176,7 +177,7 @@ fn overviews(
     nodes: &[Node],
     members: &ClusterNodes,
     failing_routes: &[Finding],
-    now: u64,
+    now: UnixMillis,
 ) -> Result<Vec<ServiceOverview>, EngineError> {
     let statuses = statuses(services, tasks, &names(nodes));
     let nodes = node_states(nodes, members);

@@ -1,10 +1,13 @@
 //! `/v1/swarmer/alerts`, for `swarmer alert`. No response or error contains a target's URL.
 
+use std::time::Duration;
+
 use futures_util::future::{OptionFuture, join_all};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use swarmer_api::responses::{AlertSettings, AlertTarget, AlertTests, FailedConnection};
 use swarmer_core::config::Secret;
+use swarmer_core::model::UnixMillis;
 use swarmer_http::base::{Outcome, Problem, Reply, Request, prepare_read, stamp_contact};
 use swarmer_plan::alerts::targets::{TARGETS, Target, TargetError, Targets};
 use swarmer_plan::alerts::{HEARTBEAT_NAME, delivery_status};
@@ -160,16 +163,22 @@ pub(crate) async fn mute(api: Api, request: Request) -> Outcome {
     let seconds = seconds.ok_or_else(|| {
         Problem::bad("cannot mute alerts: the duration must be between 1s and 168h")
     })?;
-    let until = clock::unix_millis() + seconds * 1000;
+    let until = clock::unix_millis() + Duration::from_secs(seconds);
     let event = format!("alerts were muted until {} UTC", clock::utc(until));
     mute_until(&api, &request, until, event).await
 }
 
 pub(crate) async fn unmute(api: Api, request: Request) -> Outcome {
-    mute_until(&api, &request, 0, "alerts were unmuted".to_owned()).await
+    mute_until(
+        &api,
+        &request,
+        UnixMillis::ZERO,
+        "alerts were unmuted".to_owned(),
+    )
+    .await
 }
 
-async fn mute_until(api: &Api, request: &Request, until: u64, event: String) -> Outcome {
+async fn mute_until(api: &Api, request: &Request, until: UnixMillis, event: String) -> Outcome {
     let set = |all: &mut Targets| {
         all.muted_until = until;
         Ok(())

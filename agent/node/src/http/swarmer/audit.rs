@@ -35,9 +35,7 @@ fn filter(request: &Request) -> Result<Filter, Problem> {
     Ok(Filter {
         kind: kind.parse().map_err(Problem::Bad)?,
         text: query.get("match").unwrap_or_default().to_owned(),
-        since: age.map_or(0, |age| {
-            clock::unix_millis().saturating_sub(duration::millis(age))
-        }),
+        since: age.map_or_default(|age| clock::unix_millis() - age),
         limit: usize::try_from(limit.unwrap_or(DEFAULT_LIMIT)).unwrap_or(usize::MAX),
     })
 }

@@ -8,7 +8,7 @@ use swarmer_api::responses::Ca;
 use swarmer_cluster::store::{Answer, NO_LEADER, Question, StatusReport};
 use swarmer_core::model::{
     CheckStatus, ClusterStatus, Event, Finding, Lenient, Member, MemberStatus, MemberSummary,
-    NodeId, SlowServers, Topic, duration, is_reserved,
+    NodeId, SlowServers, Topic, UnixMillis, is_reserved,
 };
 use swarmer_core::state::State;
 use swarmer_http::base::{Outcome, Problem, Reply, Request, parse_uint, read};
@@ -339,7 +339,7 @@ fn member_view(
     }
 }
 
-fn ca_expires(state: &State) -> Option<u64> {
+fn ca_expires(state: &State) -> Option<UnixMillis> {
     let end = Validity::of_pem(&state.ca()?.cert_pem).ok()?.not_after;
-    Some(duration::millis(end.duration_since(UNIX_EPOCH).ok()?))
+    Some(UnixMillis::ZERO + end.duration_since(UNIX_EPOCH).ok()?)
 }

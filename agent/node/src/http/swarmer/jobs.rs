@@ -3,7 +3,7 @@
 use swarmer_api::responses::{JobOverview, RunOutput};
 use swarmer_api::swarm::ServiceOverview;
 use swarmer_cluster::store::StoreError;
-use swarmer_core::model::Subject;
+use swarmer_core::model::{Subject, UnixMillis};
 use swarmer_core::state::{RecordError, State};
 use swarmer_http::base::{Outcome, Problem, Reply, Request, prepare_read, stamp_contact};
 use swarmer_plan::health::service_health::Health;
@@ -81,7 +81,7 @@ async fn change(api: &Api, name: &str, edit: impl Fn(&mut Job)) -> Result<Job, R
     update.await
 }
 
-fn overview(name: String, job: Job, now: u64) -> JobOverview {
+fn overview(name: String, job: Job, now: UnixMillis) -> JobOverview {
     let next_due = job.next_due(now);
     let removed = job.is_removed.then(|| "its service was removed".to_owned());
     JobOverview {
@@ -299,7 +299,7 @@ pub(super) fn add_results(state: &State, services: &mut [ServiceOverview]) {
     }
 }
 
-fn verdict(job: &Job, now: u64) -> (Health, Option<String>) {
+fn verdict(job: &Job, now: UnixMillis) -> (Health, Option<String>) {
     let describe = |run: &Run| match &run.message {
         Some(message) => format!("run {}: {message}", run.id),
         None => format!("run {} is {}", run.id, run.state.text()),

@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use serde_json::json;
-use swarmer_core::model::{TokenId, duration};
+use swarmer_core::model::{TokenId, UnixMillis};
 use swarmer_http::base::logins::CODE;
 use swarmer_http::base::{Outcome, Problem, Reply, Request, Via};
 use swarmer_plan::access::join_tokens::{self, TOKEN_DATES, TokenDate};
@@ -60,7 +60,7 @@ pub(crate) async fn logout(api: Api, request: Request) -> Outcome {
 }
 
 /// A browser must be able to log in and out during an outage too.
-async fn try_to_record(api: &Api, id: TokenId, expires: u64) {
+async fn try_to_record(api: &Api, id: TokenId, expires: UnixMillis) {
     let recorded = tokio::time::timeout(RECORD_WITHIN, record(api, id, expires)).await;
     if !matches!(recorded, Ok(Ok(()))) {
         tracing::warn!(%id, "cannot record a browser's login, so `swarmer token list` may be out of date");
@@ -68,7 +68,7 @@ async fn try_to_record(api: &Api, id: TokenId, expires: u64) {
 }
 
 /// Records when a login ends, so that every server can list and revoke it. Deletes old records.
-pub(super) async fn record(api: &Api, id: TokenId, expires: u64) -> Result<(), Problem> {
+pub(super) async fn record(api: &Api, id: TokenId, expires: UnixMillis) -> Result<(), Problem> {
     let state = api.store().state();
     let now = clock::unix_millis();
     let created = join_tokens::created_at(&state, id).unwrap_or(now);
@@ -80,7 +80,7 @@ pub(super) async fn record(api: &Api, id: TokenId, expires: u64) -> Result<(), P
         .write(TOKEN_DATES.named(&id.to_string()).put(Some(&date), None)?)
         .await?;
     for (old, date) in Vec::from_iter(join_tokens::browser_logins(&state)) {
-        if date.created + duration::millis(RECORD_KEPT) < now {
+        if date.created + RECORD_KEPT < now {
             api.store()
                 .write(TOKEN_DATES.named(&old.to_string()).put(None, None)?)
                 .await?;

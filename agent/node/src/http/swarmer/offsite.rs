@@ -1,10 +1,12 @@
 //! `/v1/swarmer/backup`, for `swarmer backup`. A request is recorded, and its ID is returned at once. The leader
 //! executes it, and its answer appears in the details.
 
+use std::time::Duration;
+
 use serde::Deserialize;
 use serde_json::json;
 use swarmer_cluster::upgrade;
-use swarmer_core::model::Requester;
+use swarmer_core::model::{Requester, duration};
 use swarmer_http::base::{Outcome, Problem, Reply, Request};
 use swarmer_plan::offsite::{self, OFFSITE, Offsite, Setting, Task, normal_address};
 use swarmer_plan::restore::rehearsal;
@@ -19,8 +21,7 @@ use crate::volumes::VolumeError;
 use crate::volumes::error::refused;
 use crate::volumes::record::{self, Environment};
 
-/// In milliseconds.
-const SHORTEST_INTERVAL: u64 = 60_000;
+const SHORTEST_INTERVAL: Duration = Duration::from_mins(1);
 const MOST_REQUESTS: usize = 4;
 
 #[derive(Deserialize)]
@@ -61,8 +62,8 @@ pub(crate) async fn configure(api: Api, request: Request) -> Outcome {
     let current = read(&api, &request).await?.setting;
     let new: NewSetting = request.json("invalid setting of the off-site backup")?;
     let every = new.every.or(current.as_ref().map(|setting| setting.every));
-    let every = every.unwrap_or(Setting::DEFAULT_INTERVAL);
-    if every < SHORTEST_INTERVAL {
+    let every = every.unwrap_or(duration::millis(Setting::DEFAULT_INTERVAL));
+    if Duration::from_millis(every) < SHORTEST_INTERVAL {
         return Err(Problem::bad(
             "the minimum interval is 1m; `swarmer backup off` ends the backups",
         ));

@@ -17,13 +17,12 @@ use swarmer_api::responses::StackSummary;
 use swarmer_compose::ComposeFile;
 use swarmer_core::config::Secret;
 use swarmer_core::config::{self, ConfigErrors};
-use swarmer_core::model::{Subject, duration};
+use swarmer_core::model::{Subject, UnixMillis, duration};
 use swarmer_http::base::{Outcome, Problem, Reply, Request, parse_uint};
 use swarmer_plan::deploys::inputs::Commit;
 use swarmer_plan::deploys::verdict::{DEFAULT_TIMEOUT, Verdict};
 use swarmer_plan::deploys::{DeploySummary, Progress};
 use swarmer_plan::problem_code::ProblemCode;
-use swarmer_plan::risks;
 use swarmer_plan::stacks::stack_changes::{StackPlan, name_in_file};
 
 use super::swarm_services::record_event;
@@ -288,7 +287,7 @@ fn verdict(request: &Request, commit: Option<Commit>) -> Result<Verdict, Problem
         request: id.map(str::to_owned),
         has_default_timeout: timeout.is_none(),
         commit: commit.map(Commit::shortened),
-        ..Verdict::new(0, timeout.unwrap_or(DEFAULT_TIMEOUT))
+        ..Verdict::new(UnixMillis::ZERO, timeout.unwrap_or(DEFAULT_TIMEOUT))
     })
 }
 

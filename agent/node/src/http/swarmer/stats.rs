@@ -162,7 +162,7 @@ fn range(request: &Request) -> Result<Range, Problem> {
 fn marks(api: &Api, scope: &Scope<'_>, since: u64) -> Vec<Mark> {
     let state = api.store().state();
     let events = state.events().iter().filter(|event| {
-        event.time / 1000 >= since
+        event.time.as_secs() >= since
             && match (scope, &event.subject) {
                 (Scope::Node(node), Subject::Node(name)) => node.eq_ignore_ascii_case(name),
                 (Scope::Services(names), Subject::Service(name)) => {
@@ -176,7 +176,7 @@ fn marks(api: &Api, scope: &Scope<'_>, since: u64) -> Vec<Mark> {
     events
         .iter()
         .map(|event| Mark {
-            time: event.happened() / 1000,
+            time: event.happened().as_secs(),
             what: event.summary().what,
         })
         .collect()
@@ -185,7 +185,7 @@ fn marks(api: &Api, scope: &Scope<'_>, since: u64) -> Vec<Mark> {
 pub(crate) async fn graphs(api: Api, request: Request) -> Outcome {
     let scope = Scope::of(&api, &request).await?;
     let range = range(&request)?;
-    let mut graphs = Graphs::new(range, clock::unix_millis() / 1000);
+    let mut graphs = Graphs::new(range, clock::unix_millis().as_secs());
     let frames;
     (frames, graphs.missing) = match scope {
         Scope::Cluster => {
@@ -206,7 +206,7 @@ pub(crate) async fn graphs(api: Api, request: Request) -> Outcome {
 async fn read_current(api: &Api, request: &Request) -> Result<Current, Problem> {
     let scope = Scope::of(api, request).await?;
     // The nodes store an interval just after its end.
-    let end = Range::Hour.floor(clock::unix_millis() / 1000 - 1);
+    let end = Range::Hour.floor(clock::unix_millis().as_secs() - 1);
     let (frames, missing) = scope
         .collect(api, Range::Hour, end - CURRENT_WINDOW)
         .await?;

@@ -6,7 +6,7 @@ use swarmer_api::responses::{CreatedToken, TokenRole, TokenSummary};
 use swarmer_cluster::membership::restricted_tokens;
 use swarmer_cluster::upgrade::require_finished;
 use swarmer_core::model::grant::Grant;
-use swarmer_core::model::{Requester, Role, TokenId, TokenRow, duration};
+use swarmer_core::model::{Requester, Role, TokenId, TokenRow, UnixMillis, duration};
 use swarmer_core::state::State;
 use swarmer_http::base::{Object, Outcome, Problem, Reply, Request};
 use swarmer_plan::access::join_tokens::{self, TokenDate};
@@ -22,7 +22,7 @@ fn restricted_view(id: TokenId, row: RestrictedTokenRow) -> TokenSummary {
         id: id.to_string(),
         role: TokenRole::Restricted(row.grant.role()),
         description: row.description,
-        created: row.created,
+        created: row.created.0,
         revoked: row.revoked,
         created_at: Some(row.created),
         stack: row.grant.stack_list(),
@@ -48,7 +48,7 @@ fn login_view((id, date): (TokenId, TokenDate)) -> TokenSummary {
         id: id.to_string(),
         role: TokenRole::Join(Role::Operator),
         description: "a browser's login with `swarmer ui --code`".to_owned(),
-        created: date.created,
+        created: date.created.0,
         revoked: false,
         created_at: Some(date.created),
         stack: None,
@@ -84,7 +84,7 @@ async fn make(
     request: &Request,
     role: Role,
     description: &str,
-    expires: Option<u64>,
+    expires: Option<UnixMillis>,
 ) -> Outcome {
     let authority = api.parts().authority()?;
     let by = request.caller.operator();
@@ -115,7 +115,7 @@ pub(crate) async fn create(api: Api, request: Request) -> Outcome {
     if limit.is_some() && role.check(&stacks, true).is_err() {
         return Err(outlives_caller(role));
     }
-    let wanted = lifetime.map(|span| clock::unix_millis().saturating_add(duration::millis(span)));
+    let wanted = lifetime.map(|span| clock::unix_millis() + span);
     let expires = wanted.into_iter().chain(limit).min();
     let grant = match role {
         TokenRole::Restricted(role) => Grant::new(role, &stacks).map_err(Problem::Bad)?,

@@ -129,7 +129,7 @@ impl Cluster {
 }
 
 fn pause(record: &Certificate) -> u64 {
-    record.next - clock::unix_millis() / 1000
+    record.next - clock::unix_millis().as_secs()
 }
 
 #[tokio::test]

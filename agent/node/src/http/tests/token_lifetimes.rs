@@ -1,5 +1,7 @@
 //! No token outlives the access of its creator, and a browser's login can be ended.
 
+use std::time::Duration;
+
 use serde_json::json;
 use swarmer_runtime::task::clock;
 
@@ -27,7 +29,7 @@ async fn t10_no_token_outlives_the_access_of_its_creator() {
         ..operator.clone()
     };
     let phone = Caller {
-        login_ends: Some(clock::unix_millis() + HOUR),
+        login_ends: Some(clock::unix_millis() + Duration::from_millis(HOUR)),
         ..operator
     };
     assert_eq!(
@@ -42,11 +44,11 @@ async fn t10_no_token_outlives_the_access_of_its_creator() {
             json!({ "Role": "deployer", "Stack": "shop" }),
         ] {
             let created = put(&agent, &caller, "tokens/create", body).await.json();
-            assert_eq!(created["Expires"], end);
+            assert_eq!(created["Expires"], end.0);
         }
         let shorter = json!({ "Role": "viewer", "Lifetime": "1m" });
         let created = put(&agent, &caller, "tokens/create", shorter).await.json();
-        assert!(created["Expires"].as_u64().unwrap() < end - HOUR / 2);
+        assert!(created["Expires"].as_u64().unwrap() < (end - Duration::from_millis(HOUR / 2)).0);
         for (path, role) in [
             ("create", "server"),
             ("create", "worker"),

@@ -20,7 +20,7 @@ pub(crate) use stored::{DEPLOY_FILES, SWARM_FILES};
 
 use swarmer_cluster::local_node::LocalNode;
 use swarmer_cluster::store::{Store, StoreError, Watch};
-use swarmer_core::model::{NodeId, Topic};
+use swarmer_core::model::{NodeId, Topic, UnixMillis};
 use swarmer_core::state::RecordError;
 use swarmer_plan::facts;
 use swarmer_plan::swarm::{COPY, EngineState, SwarmCopy};
@@ -131,8 +131,8 @@ pub struct CopyLoop {
     log: RepeatedLog,
     /// When the directory had changed last at the time of the last copy.
     copied: Option<SystemTime>,
-    /// Since when copies have failed, in Unix milliseconds.
-    failing: Option<u64>,
+    /// Since when copies have failed.
+    failing: Option<UnixMillis>,
     /// The engine's Swarm directory, and when the engine reported it.
     directory: Option<(PathBuf, Instant)>,
 }
@@ -223,9 +223,9 @@ impl CopyLoop {
         let now = clock::wall();
         let age = |time: SystemTime| now.duration_since(time).unwrap_or_default();
         let settled = changed.is_some_and(|at| age(at) >= QUIET);
-        let late = before.as_ref().is_none_or(|before| {
-            clock::unix_millis().saturating_sub(before.time) >= LATEST.as_millis() as u64
-        });
+        let late = before
+            .as_ref()
+            .is_none_or(|before| clock::unix_millis() - before.time >= LATEST);
         if changed == self.copied || !(settled || late) {
             return Ok(());
         }

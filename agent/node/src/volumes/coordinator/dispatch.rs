@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use swarmer_core::model::NodeId;
+use swarmer_core::model::{NodeId, UnixMillis};
 use swarmer_core::state::State;
 use swarmer_plan::deploys::DEPLOYS;
 use swarmer_plan::deploys::verdict::verdict_of;
@@ -225,7 +225,7 @@ impl Coordinator {
     }
 }
 
-fn apply(decision: &Next, volume: &mut Volume, job_id: u64, time: u64) {
+fn apply(decision: &Next, volume: &mut Volume, job_id: u64, time: UnixMillis) {
     match decision {
         Next::Nothing => volume.unblock(),
         Next::Blocked(why, code) => {

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use swarmer_cluster::store::report::Report;
 use swarmer_copier::size_and_newest_write;
+use swarmer_core::model::UnixMillis;
 use swarmer_plan::volumes::{COPIED_VOLUMES, CopiedDirectory};
 use swarmer_runtime::task::{Chain, Looper, Next, Shutdown, clock};
 
@@ -68,7 +69,7 @@ fn find(root: &Path, reads_files: bool) -> BTreeMap<String, CopiedDirectory> {
                 });
             copy.bytes = Some(bytes);
             copy.newest_write =
-                newest.map(|seconds| u64::try_from(seconds).unwrap_or(0).saturating_mul(1000));
+                newest.map(|seconds| UnixMillis::from_secs(seconds.try_into().unwrap_or(0)));
         }
         copies.insert(directory.volume, copy);
     }

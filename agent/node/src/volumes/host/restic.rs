@@ -34,6 +34,7 @@ use crate::volumes::error::{Result, refused};
 use crate::volumes::record::{ADDRESS, Environment};
 pub(crate) use locks::host_name;
 use process::{Finished, Weight};
+use swarmer_core::model::UnixMillis;
 use swarmer_plan::offsite::{Owner, VOLUME_HOST, connection_advice};
 use swarmer_plan::outbound::advised;
 use swarmer_runtime::disk;
@@ -238,7 +239,7 @@ impl<'h> Restic<'h> {
     }
 
     /// A `full` backup reads all files, including those that have not changed since the parent snapshot.
-    async fn backup(&self, time: u64, full: bool) -> Result<Stored> {
+    async fn backup(&self, time: UnixMillis, full: bool) -> Result<Stored> {
         self.claim_for_volume().await?;
         let time = clock::utc(time);
         // All servers use one host name, so that each finds the parent snapshot.
@@ -249,7 +250,7 @@ impl<'h> Restic<'h> {
     }
 
     /// Also forgets the snapshots of backups that were interrupted before they were recorded.
-    async fn keep(&self, snapshots: &[String], since: u64, prune: bool) -> Result {
+    async fn keep(&self, snapshots: &[String], since: UnixMillis, prune: bool) -> Result {
         let since = clock::utc(since).replace(' ', "T");
         let mut others = self.check_volume_owner().await?;
         others.retain(|snapshot| snapshot.hostname == VOLUME_HOST && snapshot.time >= since);

@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, UNIX_EPOCH};
 
 use swarmer_copier::{Mirror, has_changed_since, remove_all};
-use swarmer_core::model::duration;
+use swarmer_core::model::{UnixMillis, duration};
 use swarmer_plan::volumes::Holding;
 use swarmer_runtime::disk;
 use swarmer_runtime::task::clock;
@@ -233,11 +233,10 @@ impl VolumeDir {
             return (None, false);
         }
         let created = fs::metadata(&self.live).and_then(|metadata| metadata.created());
-        let created = created
+        let age = created
             .ok()
-            .and_then(|time| time.duration_since(UNIX_EPOCH).ok());
-        let age = created.and_then(|time| clock::unix_millis().checked_sub(duration::millis(time)));
-        (age, !has_content(&self.live))
+            .and_then(|time| clock::wall().duration_since(time).ok());
+        (age.map(duration::millis), !has_content(&self.live))
     }
 
     /// Distinguishes the directory from one that Docker has created in its place after a `docker volume rm`.
@@ -461,13 +460,13 @@ impl VolumeDir {
         remove_all(&self.path(RESTORED))
     }
 
-    /// Deletes the directories of moves, a mirror and an obsolete replica that are a week old at `now` (Unix milliseconds).
-    pub(super) fn expire(&self, now: u64) -> io::Result<()> {
+    /// Deletes the directories of moves, a mirror and an obsolete replica that are a week old at `now`.
+    pub(super) fn expire(&self, now: UnixMillis) -> io::Result<()> {
         // A purge has deleted the directory.
         if !self.directory.exists() {
             return Ok(());
         }
-        let is_old = |then: Duration| Duration::from_millis(now).saturating_sub(then) > KEPT;
+        let is_old = |then: Duration| Duration::from_millis(now.0).saturating_sub(then) > KEPT;
         for entry in fs::read_dir(&self.directory)?.flatten() {
             let name = entry.file_name().into_string().unwrap_or_default();
             let moved = name.strip_prefix(MOVED).and_then(|time| time.parse().ok());

@@ -78,7 +78,7 @@ impl Work {
         self.final_pass(&mut transfers).await?;
         self.install(&mut transfers).await?;
         let started = self.start_services().await;
-        let away = duration::age(duration::millis(stopped.elapsed()));
+        let away = duration::age(stopped.elapsed());
         // The wait for the tasks is long, and no other job takes over from this one if it is interrupted there.
         self.end_forced_move().await;
         let failure = match self.nodes.iter().find(|node| node.id == to) {

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use swarmer_core::model::{MemberStatus, NodeId};
+use swarmer_core::model::{MemberStatus, NodeId, UnixMillis};
 use swarmer_plan::volumes::{
     Owner, PINS, Pins, RESTORES, UndoPoint, VolumeJobKind, Volumes, VolumesInput,
 };
@@ -24,7 +24,7 @@ impl Work {
         &mut self,
         server: NodeId,
         to: NodeId,
-        time: u64,
+        time: UnixMillis,
         lost: bool,
     ) -> Result {
         let sources = self.sources(time)?;
@@ -78,7 +78,7 @@ impl Work {
 
     /// By volume: restic's environment and the snapshot of the backup at `time`. After `swarmer restore`, that
     /// backup may be in the off-site repository instead of the volume's.
-    fn sources(&self, time: u64) -> Result<BTreeMap<String, (Environment, String)>> {
+    fn sources(&self, time: UnixMillis) -> Result<BTreeMap<String, (Environment, String)>> {
         let pins = self.context.store.state().get(PINS)?;
         let key = &self.context.key;
         let mut sources = BTreeMap::new();
@@ -149,7 +149,7 @@ impl Work {
 
     /// Describes the directories that a restore is about to replace. An unreachable owner sets its directory aside
     /// when it returns.
-    async fn undo_point(&self, backup: u64) -> Result<UndoPoint> {
+    async fn undo_point(&self, backup: UnixMillis) -> Result<UndoPoint> {
         let mut point = UndoPoint {
             time: clock::unix_millis(),
             backup,
@@ -180,7 +180,7 @@ impl Work {
     }
 
     /// Returns the owners that the volumes have after the undo of the restore at `time`.
-    async fn previous_owners(&self, time: u64) -> Result<BTreeMap<String, Owner>> {
+    async fn previous_owners(&self, time: UnixMillis) -> Result<BTreeMap<String, Owner>> {
         let restores = self.context.store.state().get(RESTORES)?;
         let point = restores.undo_points.iter().find(|point| point.time == time);
         let point = point.ok_or_else(|| refused("the restore is no longer recorded"))?;
@@ -207,7 +207,7 @@ impl Work {
     }
 
     /// Undoes the restore that was made at `time`. The data that is in use now is set aside (V4).
-    pub(super) async fn undo(&mut self, time: u64) -> Result {
+    pub(super) async fn undo(&mut self, time: UnixMillis) -> Result {
         let previous = self.previous_owners(time).await?;
         self.unreplicate_for_restore().await;
         let mut links = Vec::new();
@@ -270,7 +270,7 @@ impl Work {
     /// `replaced` has the volume, the node and the path of each directory that was set aside.
     async fn report_undo(
         &self,
-        time: u64,
+        time: UnixMillis,
         restored: &BTreeMap<String, Owner>,
         replaced: Vec<(String, String, Option<String>)>,
     ) -> Result {

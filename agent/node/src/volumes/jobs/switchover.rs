@@ -72,7 +72,7 @@ impl Work {
         self.commit(|_, volume| volume.unfit_nodes.clear()).await?;
         self.wait_for_directories().await?;
         self.start_services().await?;
-        let away = duration::age(duration::millis(stopped.elapsed()));
+        let away = duration::age(stopped.elapsed());
         let what = format!("volume {} moved from {old} to {new}", self.names());
         self.record_event(what, format!("its services were stopped for {away}"))
             .await;

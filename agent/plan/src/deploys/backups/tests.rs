@@ -1,5 +1,7 @@
+use std::time::Duration;
+
 use serde_json::json;
-use swarmer_core::model::NodeId;
+use swarmer_core::model::{NodeId, UnixMillis};
 
 use super::super::Progress;
 use super::super::tests::deploy;
@@ -13,7 +15,7 @@ const DEADLINE: u64 = 600_000;
 
 fn verdict(deadline: u64, accepts_failed_backup: bool) -> Verdict {
     Verdict {
-        deadline,
+        deadline: UnixMillis(deadline),
         accepts_failed_backup,
         ..Verdict::default()
     }
@@ -79,7 +81,7 @@ fn planned(changed: &str, key: &str, history: &History, volumes: &Volumes) -> Op
         skipped: &BTreeSet::new(),
         history,
         volumes,
-        begun: 0,
+        begun: UnixMillis::ZERO,
     };
     deploy.backup(None)
 }
@@ -129,7 +131,7 @@ fn a_volume_without_a_schedule_is_backed_up_only_if_the_deploy_endangers_it() {
 fn finish(all: &mut Volumes, name: &str, failure: Option<&str>) {
     let volume = all.volumes.get_mut(name).unwrap();
     volume.backups.extend(failure.is_none().then(|| Backup {
-        time: 5,
+        time: UnixMillis(5),
         snapshot: format!("{name}-0123456789"),
         paused: 0,
         asked: true,
@@ -137,7 +139,7 @@ fn finish(all: &mut Volumes, name: &str, failure: Option<&str>) {
         skipped_command: false,
     }));
     let failure = failure.map(|why| volumes::Failure {
-        time: 5,
+        time: UnixMillis(5),
         why: why.to_owned(),
     });
     volume.end(VolumeJobKind::Backup, failure);
@@ -146,7 +148,7 @@ fn finish(all: &mut Volumes, name: &str, failure: Option<&str>) {
 fn waiting(all: &mut Volumes) -> DeployBackup {
     let mut backup = planned("db", "Image", &deployed(), all).unwrap();
     for now in [0, 1] {
-        backup.advance(all, now, &verdict(DEADLINE, false));
+        backup.advance(all, UnixMillis(now), &verdict(DEADLINE, false));
     }
     assert!(!backup.is_over && backup.link(all).is_none());
     backup
@@ -163,13 +165,13 @@ fn d5_a_deploy_waits_for_its_backup_and_links_to_it() {
         for name in ["db", "files"] {
             assert!(!backup.is_over);
             finish(&mut all, name, None);
-            backup.advance(&mut all, 6, &verdict(DEADLINE, false));
+            backup.advance(&mut all, UnixMillis(6), &verdict(DEADLINE, false));
         }
         assert_eq!(backup.warning, None);
         assert_eq!(backup.link(&all).unwrap().ids, ["db-01234"]);
         assert_eq!(all.volumes["files"].backups[0].before_deploy, !is_retry);
         let expired = backup.link(&volumes()).unwrap();
-        assert!(expired.time == Some(5) && expired.ids.is_empty());
+        assert!(expired.time == Some(UnixMillis(5)) && expired.ids.is_empty());
     }
 }
 
@@ -183,12 +185,12 @@ fn d5_a_deploy_stops_if_its_backup_fails_or_outlasts_its_timeout() {
         let mut all = volumes();
         let mut backup = waiting(&mut all);
         finish(&mut all, "files", None);
-        backup.advance(&mut all, DEADLINE - 2, &deploy);
+        backup.advance(&mut all, UnixMillis(DEADLINE - 2), &deploy);
         assert!(matches!(backup.step(false), Some(RolloutStep::Wait(_))));
         if failure.is_some() {
             finish(&mut all, "db", failure);
         }
-        backup.advance(&mut all, end, &deploy);
+        backup.advance(&mut all, UnixMillis(end), &deploy);
         let Some(RolloutStep::Fail(failure)) = backup.step(end == DEADLINE) else {
             panic!("the deploy has not stopped: {why}");
         };
@@ -200,13 +202,17 @@ fn d5_a_deploy_stops_if_its_backup_fails_or_outlasts_its_timeout() {
 
 #[test]
 fn d5_an_accepted_failure_of_the_backup_only_warns() {
-    for (now, deadline) in [(LONGEST_WAIT, DEADLINE), (10_000, 40_000)] {
+    for (now, deadline) in [(LONGEST_WAIT, DEADLINE), (Duration::from_secs(10), 40_000)] {
         let mut all = volumes();
         let mut backup = waiting(&mut all);
         finish(&mut all, "db", Some("the disk is full"));
-        backup.advance(&mut all, now - 1, &verdict(deadline, true));
+        backup.advance(
+            &mut all,
+            UnixMillis::ZERO + now - Duration::from_millis(1),
+            &verdict(deadline, true),
+        );
         assert!(!backup.is_over);
-        backup.advance(&mut all, now, &verdict(deadline, true));
+        backup.advance(&mut all, UnixMillis::ZERO + now, &verdict(deadline, true));
         assert_eq!(backup.link(&all), Some(BackupLink::default()));
         let warning = backup.warning.unwrap();
         assert!(
@@ -226,7 +232,11 @@ fn a_slow_backup_continues_unless_it_would_delay_a_new_volume() {
             ..waiting(&mut all)
         };
         all.volumes.get_mut("db").unwrap().job = Some((VolumeJobKind::Backup, 1));
-        backup.advance(&mut all, LONGEST_WAIT, &verdict(DEADLINE, true));
+        backup.advance(
+            &mut all,
+            UnixMillis::ZERO + LONGEST_WAIT,
+            &verdict(DEADLINE, true),
+        );
         assert_eq!(all.volumes.values().any(is_busy), !creates_volumes);
     }
 }
@@ -242,9 +252,17 @@ fn a_deploy_cancels_no_move() {
         .clone_from(&request);
     let mut backup = waiting(&mut all);
     assert_eq!(all.volumes["db"].request, None);
-    backup.advance(&mut all, LONGEST_WAIT / 2, &verdict(DEADLINE, true));
+    backup.advance(
+        &mut all,
+        UnixMillis::ZERO + LONGEST_WAIT / 2,
+        &verdict(DEADLINE, true),
+    );
     finish(&mut all, "db", None);
-    backup.advance(&mut all, LONGEST_WAIT / 2 + 1, &verdict(DEADLINE, true));
+    backup.advance(
+        &mut all,
+        UnixMillis::ZERO + LONGEST_WAIT / 2 + Duration::from_millis(1),
+        &verdict(DEADLINE, true),
+    );
     assert!(backup.warning.unwrap().contains("files (another operation"));
     assert_eq!(all.volumes["files"].request, request);
 }

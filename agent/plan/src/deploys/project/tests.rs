@@ -1,4 +1,5 @@
 use serde_json::json;
+use swarmer_core::model::UnixMillis;
 
 use super::*;
 use crate::spec::Spec;
@@ -165,13 +166,22 @@ fn a_command_that_a_later_one_has_overtaken_is_refused() {
     let mut record = ProjectRecord::default();
     let plan = StackPlan::default();
     assert!(
-        record.accept(&plan, 10, 50),
+        record.accept(&plan, UnixMillis(10), UnixMillis(50)),
         "the older command has ended first"
     );
-    assert!(record.accept(&plan, 20, 60) && record.accept(&plan, 20, 61));
-    assert!(!record.accept(&plan, 15, 70));
-    assert!(record.accept(&plan, u64::MAX, 80) && record.accept(&plan, 85, 90));
-    assert!(record.accept(&plan, 30, 40), "the clock was set back");
+    assert!(
+        record.accept(&plan, UnixMillis(20), UnixMillis(60))
+            && record.accept(&plan, UnixMillis(20), UnixMillis(61))
+    );
+    assert!(!record.accept(&plan, UnixMillis(15), UnixMillis(70)));
+    assert!(
+        record.accept(&plan, UnixMillis::MAX, UnixMillis(80))
+            && record.accept(&plan, UnixMillis(85), UnixMillis(90))
+    );
+    assert!(
+        record.accept(&plan, UnixMillis(30), UnixMillis(40)),
+        "the clock was set back"
+    );
 }
 
 #[test]

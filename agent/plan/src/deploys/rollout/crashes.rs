@@ -1,14 +1,15 @@
 //! Ends a deploy whose new service keeps crashing. Docker gives up only on updates.
 
+use std::time::Duration;
+
 use super::{Rollout, Services, Stage};
 
 const CRASHES: usize = 3;
-/// A database without a health check counts as ready while it initializes. Its clients may crash for this many
-/// milliseconds.
-const INITIALIZATION: u64 = 60_000;
+/// A database without a health check counts as ready while it initializes. Its clients may crash for this long.
+const INITIALIZATION: Duration = Duration::from_mins(1);
 
 impl Rollout {
-    pub(super) fn judge_crashes(&mut self, services: &mut Services, elapsed: u64) {
+    pub(super) fn judge_crashes(&mut self, services: &mut Services, elapsed: Duration) {
         let crashing = services.iter().filter(|(name, (readiness, is_job))| {
             readiness.crashes > 0
                 && readiness.stage < Stage::Finished

@@ -1,7 +1,10 @@
 mod cancelled;
 mod dependencies;
 
+use std::time::Duration;
+
 use serde_json::json;
+use swarmer_core::model::UnixMillis;
 
 use super::*;
 use crate::spec::json::string;
@@ -78,7 +81,10 @@ impl Swarm {
                 nodes: vec![node("s1"), node("s2")],
                 suspect_nodes: BTreeSet::new(),
             },
-            rollout: Rollout::new(goal(services, depends_on, &[]), START + DEADLINE * 1000),
+            rollout: Rollout::new(
+                goal(services, depends_on, &[]),
+                UnixMillis(START + DEADLINE * 1000),
+            ),
         }
     }
 
@@ -118,8 +124,8 @@ impl Swarm {
 
     fn step(&mut self, second: u64) -> String {
         let time = Time {
-            unix: START + second * 1000,
-            elapsed: second * 1000,
+            unix: UnixMillis(START + second * 1000),
+            elapsed: Duration::from_millis(second * 1000),
         };
         match self.rollout.next(&self.seen, time) {
             RolloutStep::Apply { services, is_last } => {
@@ -155,7 +161,7 @@ impl Swarm {
         Vec::from_iter(
             self.rollout
                 .goal
-                .stuck(&self.seen, &["reverted"].into(), START),
+                .stuck(&self.seen, &["reverted"].into(), UnixMillis(START)),
         )
     }
 }
@@ -320,7 +326,9 @@ fn the_update_status_of_an_earlier_deploy_is_ignored() {
         swarm.add("web", 1, "running", -30);
         swarm.seen.services[0]["UpdateStatus"] = json!({ "State": state });
         swarm.begin_deploy();
-        assert!(swarm.stuck().is_empty() && swarm.rollout.goal.is_met(&swarm.seen, START));
+        assert!(
+            swarm.stuck().is_empty() && swarm.rollout.goal.is_met(&swarm.seen, UnixMillis(START))
+        );
         assert_eq!(swarm.run(1).1, "succeed", "{state}");
     }
 }
@@ -409,7 +417,7 @@ fn only_what_docker_has_given_up_on_is_started_again() {
     swarm.add("looping", 1, "running", -1);
     swarm.begin_deploy();
     assert_eq!(swarm.stuck(), ["failed", "half"]);
-    assert!(!swarm.rollout.goal.is_met(&swarm.seen, START));
+    assert!(!swarm.rollout.goal.is_met(&swarm.seen, UnixMillis(START)));
 }
 
 #[test]
@@ -436,7 +444,7 @@ fn a_replica_whose_agent_is_unreachable_must_outlast_swarms_failure_detection() 
     swarm.add("db", 1, "running", -30);
     swarm.step(1);
     swarm.seen.suspect_nodes.insert("s1".to_owned());
-    assert!(!swarm.rollout.goal.is_met(&swarm.seen, START));
+    assert!(!swarm.rollout.goal.is_met(&swarm.seen, UnixMillis(START)));
     assert_eq!(swarm.run(4), (24, "succeed".to_owned()));
 }
 

@@ -1,22 +1,25 @@
 //! The state of one replica, from the tasks that have filled its place.
 
+use std::time::Duration;
+
+use swarmer_core::model::UnixMillis;
 use swarmer_core::model::duration::{age, ago};
 
 use super::{NodeState, Task};
 use crate::spec::task::TaskState;
 
-/// A restarted task counts as recovered after it has run for at least this many milliseconds.
-const RECOVERED_AFTER: u64 = 15_000;
-/// Two exits in a row within this many milliseconds are a crash loop.
-const CRASH_LOOP_WINDOW: u64 = 600_000;
+/// A restarted task counts as recovered after it has run for at least this long.
+const RECOVERED_AFTER: Duration = Duration::from_secs(15);
+/// Two exits in a row within this time are a crash loop.
+const CRASH_LOOP_WINDOW: Duration = Duration::from_mins(10);
 /// The same for exits with status 0. Periodic services exit like that, with a longer restart delay.
-const CLEAN_EXIT_WINDOW: u64 = 60_000;
-/// During an update, a new task can wait this many milliseconds for the port or memory of an old one.
-const SCHEDULING_GRACE: u64 = 10_000;
+const CLEAN_EXIT_WINDOW: Duration = Duration::from_mins(1);
+/// During an update, a new task can wait this long for the port or memory of an old one.
+const SCHEDULING_GRACE: Duration = Duration::from_secs(10);
 /// The same for a task that waits for the label of its volume, which takes longer on an overloaded host.
-const PINNED_SCHEDULING_GRACE: u64 = 30_000;
-/// The clocks of a node and of the Swarm's leader may differ by this many milliseconds.
-const CLOCK_MARGIN: u64 = 5000;
+const PINNED_SCHEDULING_GRACE: Duration = Duration::from_secs(30);
+/// The clocks of a node and of the Swarm's leader may differ by this much.
+const CLOCK_MARGIN: Duration = Duration::from_secs(5);
 
 /// The tasks that have filled one replica's place, one after the other.
 pub(super) struct Slot<'t> {
@@ -37,7 +40,7 @@ pub(super) enum SlotState {
 
 impl Slot<'_> {
     /// `None`: the service does not use this slot any more.
-    pub(super) fn state(&self, now: u64) -> Option<SlotState> {
+    pub(super) fn state(&self, now: UnixMillis) -> Option<SlotState> {
         let task = self.task;
         if task.has_completed() {
             return Some(match self.crash_loop(now).filter(|_| task.is_wanted()) {
@@ -59,7 +62,7 @@ impl Slot<'_> {
             return Some(SlotState::Failing(reason));
         }
         let previous = self.earlier.first().filter(|task| task.has_exited());
-        let elapsed = now.saturating_sub(task.since);
+        let elapsed = now - task.since;
         Some(match (task.state(), previous) {
             (TaskState::Running, Some(previous))
                 if previous.has_failed() && elapsed < RECOVERED_AFTER =>
@@ -79,7 +82,7 @@ impl Slot<'_> {
         })
     }
 
-    fn unschedulable(&self, now: u64) -> SlotState {
+    fn unschedulable(&self, now: UnixMillis) -> SlotState {
         let error = self.task.error.clone().unwrap_or_default();
         let grace = if self.task.is_pinned {
             PINNED_SCHEDULING_GRACE
@@ -92,13 +95,13 @@ impl Slot<'_> {
                 "{}, and no other node can run the task",
                 unreachable(lost)
             )),
-            None if now.saturating_sub(self.task.created) < grace => SlotState::Starting(error),
+            None if now - self.task.created < grace => SlotState::Starting(error),
             None => SlotState::Vacant(error),
         }
     }
 
     /// The unbroken series of exits before the present task, newest first.
-    pub(super) fn recent_exits(&self, now: u64) -> Vec<&Task> {
+    pub(super) fn recent_exits(&self, now: UnixMillis) -> Vec<&Task> {
         let is_recent_exit = |(task, successor): &(&Task, &Task)| {
             let window = if task.has_failed() {
                 CRASH_LOOP_WINDOW
@@ -107,10 +110,7 @@ impl Slot<'_> {
             };
             // A node that returns from a power cut reports the exit of a task that was replaced long before.
             let died_with_node = successor.created + CLOCK_MARGIN < task.since;
-            task.has_exited()
-                && !task.is_lost()
-                && !died_with_node
-                && now.saturating_sub(task.since) < window
+            task.has_exited() && !task.is_lost() && !died_with_node && now - task.since < window
         };
         let earlier = || self.earlier.iter().copied();
         let pairs = earlier().zip([self.task].into_iter().chain(earlier()));
@@ -119,19 +119,18 @@ impl Slot<'_> {
     }
 
     /// A crash loop is over when the task has run for twice as long as its predecessor lived.
-    pub(super) fn crash_loop(&self, now: u64) -> Option<String> {
+    pub(super) fn crash_loop(&self, now: UnixMillis) -> Option<String> {
         let exits = self.recent_exits(now);
         let [last, .., first] = exits[..] else {
             return None;
         };
-        let lifetime = last.since.saturating_sub(last.created);
+        let lifetime = last.since - last.created;
         let needed = RECOVERED_AFTER.max(lifetime.saturating_mul(2));
-        if self.task.state() == TaskState::Running && now.saturating_sub(self.task.since) >= needed
-        {
+        if self.task.state() == TaskState::Running && now - self.task.since >= needed {
             return None;
         }
         let count = exits.len();
-        let period = age(now.saturating_sub(first.since));
+        let period = age(now - first.since);
         let why = last.exit_reason();
         let verb = if last.has_failed() {
             "failed"
@@ -142,7 +141,7 @@ impl Slot<'_> {
     }
 
     /// The slot of a job contains only the tasks of the current run.
-    pub(super) fn job_state(&self, now: u64) -> SlotState {
+    pub(super) fn job_state(&self, now: UnixMillis) -> SlotState {
         let task = self.task;
         let mut attempts = [task].into_iter().chain(self.earlier.iter().copied());
         if task.has_completed() {

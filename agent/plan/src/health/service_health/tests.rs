@@ -1,3 +1,5 @@
+use swarmer_core::model::UnixMillis;
+
 use super::Health::{Completed, Failing, Healthy, Starting, Stopped};
 use super::*;
 
@@ -28,8 +30,8 @@ fn task(line: &str) -> Task {
         },
         desired_state: words[2].to_owned(),
         state: words[3].to_owned(),
-        created: time(words[4]),
-        since: time(words[5]),
+        created: UnixMillis(time(words[4])),
+        since: UnixMillis(time(words[5])),
         up_to_date,
         error: error.map(str::to_owned),
         ..Task::default()
@@ -50,7 +52,7 @@ type Case = (u64, &'static [&'static str], Health, &'static str);
 
 fn check(mode: Mode, cases: &[Case]) {
     for (replicas, tasks, health, reason) in cases {
-        let verdict = service(mode, *replicas, tasks).verdict(NOW);
+        let verdict = service(mode, *replicas, tasks).verdict(UnixMillis(NOW));
         let found = (verdict.health, verdict.reason.unwrap_or_default());
         assert_eq!(found, (*health, (*reason).to_owned()), "{tasks:?}");
     }
@@ -159,7 +161,7 @@ fn an_update_counts_while_tasks_of_another_version_remain() {
     ] {
         let mut service = service(Mode::Replicated, 2, &tasks);
         service.update = update.to_owned();
-        assert_eq!(service.verdict(NOW).health, health, "{update}");
+        assert_eq!(service.verdict(UnixMillis(NOW)).health, health, "{update}");
     }
 }
 
@@ -201,7 +203,7 @@ fn a_container_that_fails_is_reported_whatever_its_restart_policy() {
         (ReplicatedJob, false, &["0 w1 complete complete 9 8"], None),
     ] {
         let service = Service { is_server, is_never_restarted: true, ..service(mode, 1, tasks) };
-        assert_eq!(service.exit_kind(NOW), expected, "{tasks:?}");
+        assert_eq!(service.exit_kind(UnixMillis(NOW)), expected, "{tasks:?}");
     }
 }
 
@@ -214,13 +216,13 @@ fn a_service_whose_requests_fail_is_not_healthy() {
     ] {
         let mut service = service(Mode::Replicated, replicas, &[task]);
         service.failing_requests = Some("fails most requests".to_owned());
-        assert_eq!(service.verdict(NOW).health, expected, "{task}");
+        assert_eq!(service.verdict(UnixMillis(NOW)).health, expected, "{task}");
     }
 }
 
 #[test]
 fn power_cuts_are_no_crash_loop() {
-    let kind = |tasks| service(Mode::Replicated, 1, tasks).exit_kind(NOW);
+    let kind = |tasks| service(Mode::Replicated, 1, tasks).exit_kind(UnixMillis(NOW));
     let crashes = [
         "1 w1 running running 100 5",
         "1 w1 shutdown failed 200 100",

@@ -1,3 +1,5 @@
+use swarmer_core::model::UnixMillis;
+
 use super::*;
 use crate::facts;
 use crate::volumes::local::LOCAL_VOLUMES;
@@ -241,7 +243,7 @@ fn a_replicated_volume_is_lost_only_if_its_standby_is_incomplete() {
     assert!(cost(&pair, "s3").contains("db is on w1 now"));
     pair.state = PairState::Alone;
     assert!(cost(&pair, "w1").contains("is lost with w1"));
-    pair.standby.complete_until = Some(0);
+    pair.standby.complete_until = Some(UnixMillis::ZERO);
     pair.standby.report.is_consistent = true;
     assert!(cost(&pair, "w1").contains("swarmer volume promote db w2"));
 }

@@ -1,3 +1,5 @@
+use swarmer_core::model::UnixMillis;
+
 use super::*;
 use crate::spec::Service;
 use crate::spec::labels::STACK_LABEL;
@@ -240,7 +242,12 @@ fn a_run_is_removed_without_its_session_or_long_after_its_detached_end() {
         let service =
             Service(json!({ "ID": "", "Spec": { "Name": name, "Labels": { RUN_LABEL: owner } } }));
         let tasks = [task("n1", state, "")];
-        let found = is_abandoned(&service, &tasks, |id| id == "alive", minutes * 60_000);
+        let found = is_abandoned(
+            &service,
+            &tasks,
+            |id| id == "alive",
+            UnixMillis(minutes * 60_000),
+        );
         assert_eq!(found, expected, "{name} {owner} {state} {minutes}");
     }
 }

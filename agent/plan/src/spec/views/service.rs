@@ -2,6 +2,7 @@
 
 use ref_cast::RefCast as _;
 use serde_json::{Value, json};
+use swarmer_core::model::UnixMillis;
 
 use super::field::{Field, List, fields, labeled, views};
 use super::object::objects;
@@ -9,20 +10,20 @@ use crate::spec::json::{items, unix_millis};
 use crate::spec::labels::{CACHE_LABEL, IMAGE_LABEL, STACK_LABEL};
 
 objects! {
-    /// A service as Docker lists it. Its times are Unix milliseconds.
+    /// A service as Docker lists it.
     Service {
         id: &'j str = ID;
         version, set_version: u64 = Version.Index;
-        created: u64 = CreatedAt with unix_millis;
+        created: UnixMillis = CreatedAt with unix_millis;
         created_text: Option<&'j str> = CreatedAt;
-        updated: u64 = UpdatedAt with unix_millis;
+        updated: UnixMillis = UpdatedAt with unix_millis;
         spec: &'j Spec = Spec;
         previous_spec, set_previous_spec: &'j Spec = PreviousSpec;
         name: &'j str = Spec.Name;
         labels: &'j Value = Spec.Labels;
         update_state: &'j str = UpdateStatus.State;
         update_message: &'j str = UpdateStatus.Message;
-        update_started: u64 = UpdateStatus.StartedAt with unix_millis;
+        update_started: UnixMillis = UpdateStatus.StartedAt with unix_millis;
         job_status: &'j Value = JobStatus;
         /// The ports as they are published, including those that Docker has chosen.
         published_ports: List<'j, PortView<'j>> = Endpoint.Ports;

@@ -1,6 +1,10 @@
 //! Finds the services whose replicas all run on one node although another node could run one. That is what a
 //! failover or a reboot leaves behind.
 
+use std::time::Duration;
+
+use swarmer_core::model::UnixMillis;
+
 use super::capacity::{Capacity, WantedTask};
 use super::service::{ReplicatedService, UpdateState};
 use crate::spec::json::TasksByService;
@@ -8,15 +12,15 @@ use crate::spec::task::TaskState;
 use crate::spec::{Node, Service, Task};
 use crate::swarm::SwarmNode;
 
-/// The tasks must have run for this many milliseconds.
-const STEADY: u64 = 30_000;
+/// The tasks must have run for this long.
+const STEADY: Duration = Duration::from_secs(30);
 
 /// Returns each such service's name and its node's ID. The arguments are Docker's listings.
 pub fn crowded<'l>(
     services: &'l [Service],
     tasks: &'l [Task],
     nodes: &[Node],
-    now: u64,
+    now: UnixMillis,
 ) -> Vec<(&'l str, &'l str)> {
     let wanted = || tasks.iter().filter(|task| task.is_wanted());
     let by_service = TasksByService::new(wanted());
@@ -24,7 +28,7 @@ pub fn crowded<'l>(
         let own: Vec<_> = by_service.of(listed).collect();
         let [first, _, ..] = own[..] else { return None };
         let is_there = |task: &&Task| {
-            let age = now.saturating_sub(task.since());
+            let age = now - task.since();
             task.node_id() == first.node_id() && task.state() == TaskState::Running && age >= STEADY
         };
         let service = ReplicatedService::read(listed, true).filter(|_| own.iter().all(is_there))?;
@@ -93,7 +97,7 @@ mod tests {
             let services = Vec::deserialize(&all["services"]).unwrap();
             let tasks = Vec::deserialize(&all["tasks"]).unwrap();
             let nodes = Vec::deserialize(&all["nodes"]).unwrap();
-            let found = crowded(&services, &tasks, &nodes, 60_000);
+            let found = crowded(&services, &tasks, &nodes, UnixMillis(60_000));
             assert_eq!(found == [("web", "a")], is_crowded, "{path}: {found:?}");
         }
     }

@@ -1,6 +1,6 @@
 mod addresses;
 
-use swarmer_core::model::ClusterTime;
+use swarmer_core::model::{ClusterTime, UnixMillis};
 
 use super::*;
 use crate::spec::swarm::EngineRole;
@@ -315,7 +315,7 @@ fn copied() -> Scenario {
         cluster: "S".into(),
         digest: "d".into(),
         size: 1,
-        time: 1,
+        time: UnixMillis(1),
         node: B,
         manager: "10.0.0.2:2377".into(),
     });

@@ -2,7 +2,7 @@ use std::time::Duration;
 
 use crate::facts;
 use crate::volumes::local::LOCAL_VOLUMES;
-use swarmer_core::model::{Finding, FindingCode};
+use swarmer_core::model::{Finding, FindingCode, UnixMillis};
 
 use super::*;
 
@@ -37,7 +37,10 @@ fn status() -> ClusterStatus {
 
 fn driver(id: &str, heard: u64) -> Driver {
     let id = id.to_owned();
-    Driver { id, heard }
+    Driver {
+        id,
+        heard: UnixMillis(heard),
+    }
 }
 
 fn plan(status: &ClusterStatus) -> RollingUpgrade {
@@ -193,10 +196,10 @@ fn only_what_began_to_fail_later_is_in_the_way() {
     assert_eq!(roll.obstacles(&status), ["web fails"]);
     let mut watcher = Watcher::default();
     let fails = roll.obstacles(&status);
-    assert!(watcher.look(&fails, 0).is_empty());
-    assert!(watcher.look(&[], 10_000).is_empty());
-    assert!(watcher.look(&fails, 11_000).is_empty());
-    assert_eq!(watcher.look(&fails, 27_000), ["web fails"]);
+    assert!(watcher.look(&fails, UnixMillis::ZERO).is_empty());
+    assert!(watcher.look(&[], UnixMillis(10_000)).is_empty());
+    assert!(watcher.look(&fails, UnixMillis(11_000)).is_empty());
+    assert_eq!(watcher.look(&fails, UnixMillis(27_000)), ["web fails"]);
 }
 
 #[test]
@@ -307,9 +310,9 @@ fn data_that_only_one_node_has_is_left_alone_until_somebody_accepts_it() {
 #[test]
 fn one_command_drives_and_another_goes_on_when_it_is_gone() {
     let roll = plan(&status());
-    assert!(!roll.is_driven_by_another("a", 2000));
-    assert!(roll.is_driven_by_another("b", 2000));
-    assert!(!roll.is_driven_by_another("b", 30_000));
+    assert!(!roll.is_driven_by_another("a", UnixMillis(2000)));
+    assert!(roll.is_driven_by_another("b", UnixMillis(2000)));
+    assert!(!roll.is_driven_by_another("b", UnixMillis(30_000)));
     let read = ROLLING_UPGRADE
         .decode(&ROLLING_UPGRADE.encode(&roll).unwrap())
         .unwrap();
@@ -337,7 +340,7 @@ fn a_package_is_installed_on_all_machines_and_they_stay() {
     let new = roll.successor(&roll.machines[0], &status).map(|new| new.id);
     assert_eq!(new, Some(roll.machines[0].id));
 
-    roll.machines[0].begins(UpgradeStep::Installs, 2);
+    roll.machines[0].begins(UpgradeStep::Installs, UnixMillis(2));
     roll.state = UpgradeState::Stopped {
         why: "it has the package before again".into(),
     };
@@ -353,7 +356,7 @@ fn a_package_is_installed_on_all_machines_and_they_stay() {
 #[test]
 fn a_roll_that_goes_on_tries_again_what_has_failed() {
     let mut roll = plan(&status());
-    roll.machines[0].begins(UpgradeStep::Joins, 2);
+    roll.machines[0].begins(UpgradeStep::Joins, UnixMillis(2));
     roll.machines[1].step = UpgradeStep::LeftOut { why: "db".into() };
     roll.state = UpgradeState::Stopped {
         why: "no new machine has joined".into(),
@@ -365,9 +368,16 @@ fn a_roll_that_goes_on_tries_again_what_has_failed() {
         .map(|machine| &machine.step)
         .collect();
     assert_eq!(steps, [&UpgradeStep::IsReplaced, &UpgradeStep::Waits]);
-    assert_eq!(roll.machines[0].since, 9, "it has its whole time");
-    roll.has_slept(100);
-    assert_eq!((roll.machines[0].since, roll.machines[1].since), (109, 9));
+    assert_eq!(
+        roll.machines[0].since,
+        UnixMillis(9),
+        "it has its whole time"
+    );
+    roll.has_slept(Duration::from_millis(100));
+    assert_eq!(
+        (roll.machines[0].since, roll.machines[1].since),
+        (UnixMillis(109), UnixMillis(9))
+    );
 }
 
 #[test]
@@ -446,7 +456,7 @@ fn a_known_failure_may_change_its_numbers() {
 fn a_paused_command_still_drives_the_machine_in_hand() {
     let mut roll = plan(&status());
     roll.state = UpgradeState::Paused;
-    assert!(!roll.is_driven_by_another("b", 1001));
+    assert!(!roll.is_driven_by_another("b", UnixMillis(1001)));
     roll.machines[0].step = UpgradeStep::IsReplaced;
-    assert!(roll.is_driven_by_another("b", 1001));
+    assert!(roll.is_driven_by_another("b", UnixMillis(1001)));
 }

@@ -1,19 +1,22 @@
 //! Whether the cluster is well while new machines are watched.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
-/// So long something may fail while a new machine is watched, in milliseconds: an election is no failure.
-const BRIEFLY: u64 = 15_000;
+use swarmer_core::model::UnixMillis;
+
+/// So long something may fail while a new machine is watched: an election is no failure.
+const BRIEFLY: Duration = Duration::from_secs(15);
 
 /// Watches that nothing new fails for longer than a moment.
 #[derive(Debug, Default)]
 pub struct Watcher {
-    since: BTreeMap<String, u64>,
+    since: BTreeMap<String, UnixMillis>,
 }
 
 impl Watcher {
     /// What has failed for too long; empty: all is well enough.
-    pub fn look(&mut self, obstacles: &[String], now: u64) -> Vec<String> {
+    pub fn look(&mut self, obstacles: &[String], now: UnixMillis) -> Vec<String> {
         self.since.retain(|what, _| obstacles.contains(what));
         for what in obstacles {
             self.since.entry(what.clone()).or_insert(now);
@@ -21,7 +24,7 @@ impl Watcher {
         let late = self
             .since
             .iter()
-            .filter(|(_, since)| now.saturating_sub(**since) >= BRIEFLY);
+            .filter(|(_, since)| now - **since >= BRIEFLY);
         late.map(|(what, _)| what.clone()).collect()
     }
 }

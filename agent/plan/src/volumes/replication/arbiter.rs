@@ -2,7 +2,7 @@
 
 use std::net::IpAddr;
 
-use swarmer_core::model::{NodeId, duration};
+use swarmer_core::model::{NodeId, UnixMillis, duration};
 
 use super::messages::{Assignment, Exchange, ExchangeReply, PairRequest, SavedReplica};
 use super::pair::{Pair, PairState, Replica, ReplicaReport, grown_size};
@@ -20,7 +20,7 @@ pub struct Arbiter<'a> {
     pub first_epoch: u64,
     /// A random number.
     pub new_id: u64,
-    pub now: u64,
+    pub now: UnixMillis,
 }
 
 impl Arbiter<'_> {
@@ -150,7 +150,7 @@ impl Arbiter<'_> {
         }
         pair.epoch = self.first_epoch;
         pair.is_deposed = false;
-        pair.standby.complete_until = pair.standby.complete_until.map(|_| 0);
+        pair.standby.complete_until = pair.standby.complete_until.map(|_| UnixMillis::ZERO);
     }
 
     fn grant(&self, all: &mut Volumes, name: &str, request: PairRequest) {
@@ -168,7 +168,7 @@ impl Arbiter<'_> {
                 if state == PairState::InSync {
                     pair.set_state(PairState::Linked, self.now);
                     // The standby may have been off for days.
-                    pair.standby.complete_until = Some(0);
+                    pair.standby.complete_until = Some(UnixMillis::ZERO);
                 }
             }
             (PairRequest::WriteAlone, PairState::InSync)
@@ -315,7 +315,7 @@ impl Volume {
         &self,
         name: &str,
         before: &Self,
-        now: u64,
+        now: UnixMillis,
     ) -> Option<(String, String)> {
         let old = before.active_pair()?;
         let new = self.active_pair()?;
@@ -347,12 +347,9 @@ impl Volume {
                 format!("the replica of volume {name} on {standby} is in sync"),
                 old.standby
                     .complete_until
-                    .filter(|time| *time > 0)
+                    .filter(|time| *time > UnixMillis::ZERO)
                     .map_or_else(String::new, |time| {
-                        format!(
-                            "it was behind for {}",
-                            duration::age(now.saturating_sub(time))
-                        )
+                        format!("it was behind for {}", duration::age(now - time))
                     }),
             ),
             _ => return None,

@@ -1,9 +1,10 @@
 //! What the cluster records about the two replicas of a volume.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
-use swarmer_core::model::NodeId;
+use swarmer_core::model::{NodeId, UnixMillis};
 
 use crate::volumes::records::{Volume, Volumes};
 
@@ -15,11 +16,10 @@ pub const SIZE_STEP: u64 = 256 * MIB;
 pub const LARGEST: u64 = 1 << 40;
 /// The TCP ports of DRBD, inside the tunnel.
 const PORTS: std::ops::Range<u16> = 17_800..18_000;
-/// For this many milliseconds after a handover has begun, the owner may not continue alone.
-const HANDOVER: u64 = 15_000;
+/// For this long after a handover has begun, the owner may not continue alone.
+const HANDOVER: Duration = Duration::from_secs(15);
 const MOST_OBSOLETE: usize = 8;
 
-/// Times are Unix milliseconds.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Pair {
@@ -40,13 +40,13 @@ pub struct Pair {
     /// The standby was the owner until a takeover, and may discard what it has written since (F7).
     pub is_deposed: bool,
     /// Until this time, the standby is asked to take over.
-    pub handover: Option<u64>,
+    pub handover: Option<UnixMillis>,
     /// The blank replica that replaces the standby when the owner has disconnected.
     pub replacement: Option<Replica>,
     /// Why the services cannot run on the standby's node.
     pub obstacle: Option<String>,
     /// When the pair last fell out of sync, or came closer to being in sync.
-    pub progressed: u64,
+    pub progressed: UnixMillis,
     /// The images that the standby's node has pulled.
     pub images: BTreeSet<String>,
 }
@@ -71,7 +71,7 @@ pub struct Replica {
     /// A random number that is also on the node's disk. The two IDs are the secret of the pair's connection.
     pub id: u64,
     /// When a standby was last in sync. It is 0 if that time is unknown, and `None` if the standby never was.
-    pub complete_until: Option<u64>,
+    pub complete_until: Option<UnixMillis>,
     pub report: ReplicaReport,
 }
 
@@ -97,9 +97,9 @@ pub struct ReplicaReport {
     /// The progress of a standby's comparison with the owner, in percent. It cannot take over until that ends (F8).
     #[serde(skip_serializing_if = "Option::is_none")]
     pub compared: Option<u8>,
-    /// When that comparison began, in Unix milliseconds.
+    /// When that comparison began.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub compared_since: Option<u64>,
+    pub compared_since: Option<UnixMillis>,
     pub problem: Option<String>,
     /// The device's requests do not end although it is not frozen (F11).
     #[serde(skip_serializing_if = "std::ops::Not::not")]
@@ -151,7 +151,7 @@ impl Pair {
             .filter(|_| self.state == PairState::InSync))
     }
 
-    pub fn is_handed_over(&self, now: u64) -> bool {
+    pub fn is_handed_over(&self, now: UnixMillis) -> bool {
         self.handover
             .is_some_and(|end| end > now && end - now <= 2 * HANDOVER)
     }
@@ -162,13 +162,13 @@ impl Pair {
     }
 
     /// Asks the standby to take over, if it is in sync.
-    pub fn hand_over(&mut self, now: u64) {
+    pub fn hand_over(&mut self, now: UnixMillis) {
         if self.is_in_sync() && !self.is_handed_over(now) {
             self.handover = Some(now + HANDOVER);
         }
     }
 
-    pub(super) fn set_state(&mut self, state: PairState, now: u64) {
+    pub(super) fn set_state(&mut self, state: PairState, now: UnixMillis) {
         if self.state == PairState::InSync {
             self.standby.complete_until = Some(now);
             self.progressed = now;
@@ -178,7 +178,7 @@ impl Pair {
     }
 
     /// Makes the standby the owner.
-    pub(super) fn swap(&mut self, now: u64) {
+    pub(super) fn swap(&mut self, now: UnixMillis) {
         self.set_state(PairState::Alone, now);
         std::mem::swap(&mut self.owner, &mut self.standby);
         self.attachment = 0;
@@ -191,7 +191,7 @@ impl Pair {
     }
 
     /// Returns the ID of the previous standby, which its node then sets aside.
-    pub(super) fn replace_standby(&mut self, blank: Replica, now: u64) -> u64 {
+    pub(super) fn replace_standby(&mut self, blank: Replica, now: UnixMillis) -> u64 {
         self.set_state(PairState::Alone, now);
         self.attachment = 0;
         self.is_deposed = false;
@@ -202,7 +202,7 @@ impl Pair {
     }
 
     /// Gives the standby's node a blank replica, because its present one may have writes that exist nowhere else (F7).
-    pub(super) fn set_standby_aside(&mut self, id: u64, now: u64) {
+    pub(super) fn set_standby_aside(&mut self, id: u64, now: UnixMillis) {
         let blank = Replica::blank(self.standby.node, &self.standby.name, id);
         self.replace_standby(blank, now);
     }

@@ -1,15 +1,16 @@
 //! Whether a replicated volume would survive the loss of its node now.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
-use swarmer_core::model::duration;
+use swarmer_core::model::{UnixMillis, duration};
 
 use super::pair::{Pair, PairState, ReplicaReport};
 use crate::volumes::records::{Failure, Volume, VolumeJobKind, VolumeRequest, Volumes};
 use crate::volumes::summary::Summary;
 
-/// The public description of a volume's replication. Times are Unix milliseconds.
+/// The public description of a volume's replication.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Replication {
@@ -28,14 +29,14 @@ pub struct Replication {
     /// Whether the standby has not been compared with the owner since a restart.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub is_unverified: bool,
-    /// When the running comparison began, in Unix milliseconds.
+    /// When the running comparison began.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub verifying_since: Option<u64>,
+    pub verifying_since: Option<UnixMillis>,
     /// Why the volume would not survive the loss of its node. `None`: it would.
     pub risk: Option<String>,
     pub resync_percent: Option<u8>,
     /// When the standby was last in sync, unless it is in sync now or the time is unknown.
-    pub complete_until: Option<u64>,
+    pub complete_until: Option<UnixMillis>,
     /// The nodes whose replicas `swarmer volume promote` can use.
     pub usable: BTreeSet<String>,
     /// What the two nodes report, such as a full disk.
@@ -56,10 +57,10 @@ pub struct Replication {
 }
 
 impl Replication {
-    /// The milliseconds that the verification still needs at its rate so far. It is unknown for the first 5 percent.
-    pub fn verification_left(&self, now: u64) -> Option<u64> {
-        let done = u64::from(self.resync_percent?.min(100));
-        let elapsed = now.saturating_sub(self.verifying_since?);
+    /// The time that the verification still needs at its rate so far. It is unknown for the first 5 percent.
+    pub fn verification_left(&self, now: UnixMillis) -> Option<Duration> {
+        let done = u32::from(self.resync_percent?.min(100));
+        let elapsed = now - self.verifying_since?;
         elapsed.saturating_mul(100 - done).checked_div(done)
     }
 }
@@ -155,7 +156,7 @@ impl Volumes {
     }
 
     /// Asks the standby to take over this volume and the linked ones.
-    pub fn hand_over(&mut self, name: &str, now: u64) {
+    pub fn hand_over(&mut self, name: &str, now: UnixMillis) {
         let owner = self
             .volumes
             .get(name)
@@ -210,7 +211,7 @@ impl Volumes {
             found.complete_until = pair
                 .standby
                 .complete_until
-                .filter(|time| *time > 0 && pair.state != PairState::InSync);
+                .filter(|time| *time > UnixMillis::ZERO && pair.state != PairState::InSync);
             found.mounted = pair.owner.report.is_mounted && !volume.stopped;
             found.has_files = pair.owner.report.allocated > 0 && !pair.owner.report.is_deleted;
             found.is_unverified = pair.standby.report.compared.is_some();
@@ -239,7 +240,12 @@ pub fn unprotected(volumes: Vec<Summary>) -> Vec<String> {
 }
 
 /// A sentence that says what is lost if the replica on `node` becomes the owner.
-pub fn promotion_cost(volume: &Summary, replication: &Replication, node: &str, now: u64) -> String {
+pub fn promotion_cost(
+    volume: &Summary,
+    replication: &Replication,
+    node: &str,
+    now: UnixMillis,
+) -> String {
     let owner = &volume.owner;
     let standby = &replication.standby;
     let doubt = if replication.is_unverified {
@@ -256,7 +262,7 @@ pub fn promotion_cost(volume: &Summary, replication: &Replication, node: &str, n
 
         Some(time) => format!(
             "The writes that reached only {owner} are lost: the replicas were last known to be in sync {}.{doubt}",
-            duration::ago(now.saturating_sub(time))
+            duration::ago(now - time)
         ),
         None => format!("Any writes that reached only {owner} are lost.{doubt}"),
     }

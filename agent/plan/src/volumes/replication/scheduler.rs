@@ -1,8 +1,9 @@
 //! Decides when a group of volumes gets replicas or another standby, and on which node.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
-use swarmer_core::model::NodeId;
+use swarmer_core::model::{NodeId, UnixMillis};
 
 use super::pair::{Pair, PairState};
 use crate::spec::one_off::is_run;
@@ -10,10 +11,10 @@ use crate::volumes::records::{Volume, VolumeJobKind, VolumeRequest, Volumes};
 use crate::volumes::scheduler::{Job, Next};
 use crate::volumes::view::{Node, VolumesInput};
 
-/// A standby that is away, drained or stuck for this many milliseconds is replaced.
-const STANDBY_REPLACED_AFTER: u64 = 600_000;
-/// For this many milliseconds after a takeover, requests wait for the new owner instead of failing.
-const TAKEOVER_TAKES: u64 = 60_000;
+/// A standby that is away, drained or stuck for this long is replaced.
+const STANDBY_REPLACED_AFTER: Duration = Duration::from_mins(10);
+/// For this long after a takeover, requests wait for the new owner instead of failing.
+const TAKEOVER_TAKES: Duration = Duration::from_mins(1);
 /// The loss of one node must leave a quorum.
 const FEWEST_SERVERS: usize = 3;
 
@@ -62,7 +63,7 @@ pub(in crate::volumes) fn unavailable(
 }
 
 /// Whether a standby has just taken over, and its services wait for a job that starts them.
-pub fn is_failing_over(all: &Volumes, now: u64) -> bool {
+pub fn is_failing_over(all: &Volumes, now: UnixMillis) -> bool {
     let is_recent = |pair: &Pair| now.abs_diff(pair.progressed) < TAKEOVER_TAKES;
     (all.volumes.values())
         .any(|volume| volume.stopped && volume.active_pair().is_some_and(is_recent))
@@ -140,7 +141,7 @@ fn needs_standby(view: &VolumesInput<'_>, pair: &Pair) -> bool {
     let Some(node) = view.node(pair.standby.node) else {
         return true;
     };
-    let has_lasted = |since: u64| view.now.abs_diff(since) >= STANDBY_REPLACED_AFTER;
+    let has_lasted = |since: UnixMillis| view.now.abs_diff(since) >= STANDBY_REPLACED_AFTER;
     // Another standby does not help an owner whose own I/O is stuck.
     let is_stuck = pair.state != PairState::InSync
         && pair.owner.report.resync.is_none()

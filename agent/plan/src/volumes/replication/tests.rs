@@ -1,7 +1,8 @@
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
+use std::time::Duration;
 
-use swarmer_core::model::NodeId;
+use swarmer_core::model::{NodeId, UnixMillis};
 
 use super::*;
 use crate::volumes::{
@@ -91,7 +92,7 @@ impl Cluster {
             member: &member,
             first_epoch: self.first_epoch,
             new_id: 99,
-            now: 1000,
+            now: UnixMillis(1000),
         };
         decide(&arbiter, &mut self.all)
     }
@@ -365,7 +366,7 @@ fn a_summary_shows_a_replication_job_only_under_replication() {
     cluster.volume().end(
         VolumeJobKind::Replicate,
         Some(crate::volumes::Failure {
-            time: 1,
+            time: UnixMillis(1),
             why: "x".to_owned(),
         }),
     );
@@ -415,7 +416,7 @@ fn a_group_that_a_handover_has_split_is_gathered() {
         ..cluster.volume().clone()
     };
     cluster.all.volumes.insert("files".to_owned(), files);
-    cluster.all.hand_over("db", 0);
+    cluster.all.hand_over("db", UnixMillis::ZERO);
     assert!(cluster.ask(2, "db", Some(PairRequest::TakeOver)));
     assert_eq!(
         cluster.volume().request,
@@ -438,14 +439,14 @@ fn a_group_that_a_handover_has_split_is_gathered() {
         services: &[],
         planned: &[],
         nodes: &nodes,
-        now,
+        now: UnixMillis(now),
     };
     review_pairs(&view, &mut cluster.all);
     let is_handed_over = |name: &str| {
         cluster.all.volumes[name]
             .active_pair()
             .unwrap()
-            .is_handed_over(now)
+            .is_handed_over(UnixMillis(now))
     };
     assert!(is_handed_over("files") && !is_handed_over("db"));
 }
@@ -467,9 +468,12 @@ fn a_verification_s_remaining_time_follows_its_rate() {
     for (percent, left) in [(0, None), (25, Some(180_000)), (100, Some(0))] {
         let replication = Replication {
             resync_percent: Some(percent),
-            verifying_since: Some(1000),
+            verifying_since: Some(UnixMillis(1000)),
             ..Replication::default()
         };
-        assert_eq!(replication.verification_left(61_000), left);
+        assert_eq!(
+            replication.verification_left(UnixMillis(61_000)),
+            left.map(Duration::from_millis)
+        );
     }
 }

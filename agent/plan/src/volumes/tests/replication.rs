@@ -1,5 +1,7 @@
 //! The jobs of a replicated volume.
 
+use swarmer_core::model::UnixMillis;
+
 use super::super::replication::{Pair, PairState, Replica, is_failing_over, unreplicated};
 use super::*;
 
@@ -125,9 +127,9 @@ fn a_failover_is_urgent_until_the_services_start_or_a_minute_has_passed() {
         };
         is_failing_over(&all, now)
     };
-    assert!(is_urgent(true, MINUTE - 1));
-    assert!(!is_urgent(false, 0));
-    assert!(!is_urgent(true, MINUTE));
+    assert!(is_urgent(true, UnixMillis(MINUTE - 1)));
+    assert!(!is_urgent(false, UnixMillis::ZERO));
+    assert!(!is_urgent(true, UnixMillis(MINUTE)));
 }
 
 #[test]
@@ -139,7 +141,7 @@ fn a_new_volume_is_replicated_before_its_service_starts_unless_that_fails() {
     world.data(1, "db").has_data = false;
     world.replicates_to(&[W2, S1], false);
     let failure = Failure {
-        time: 0,
+        time: UnixMillis::ZERO,
         why: "no module".into(),
     };
     world.volume.end(VolumeJobKind::Replicate, Some(failure));
@@ -154,7 +156,7 @@ fn f8_a_standby_that_is_being_verified_is_no_spare() {
         volumes: [("db".to_owned(), world.volume)].into(),
     };
     assert!(all.risk("db").unwrap().contains("verified"));
-    all.hand_over("db", MINUTE);
+    all.hand_over("db", UnixMillis(MINUTE));
     assert_eq!(all.volumes["db"].active_pair().unwrap().handover, None);
 }
 

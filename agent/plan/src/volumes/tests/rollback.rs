@@ -1,5 +1,7 @@
 //! A volume that is older than its newest backup.
 
+use swarmer_core::model::UnixMillis;
+
 use super::*;
 
 #[test]
@@ -39,7 +41,7 @@ fn v6_a_rolled_back_volume_waits_for_the_operator_s_choice() {
     world.volume.request = Some(VolumeRequest::Move(W1));
     world.starts(Job::AcceptRollback);
     world.volume.request = Some(VolumeRequest::Restore {
-        time: 0,
+        time: UnixMillis::ZERO,
         to: None,
         lost: false,
     });

@@ -1,9 +1,11 @@
 //! The tables and sentences that `swarmer job` prints.
 
 use std::fmt::Write as _;
+use std::time::Duration;
 
 use clap::builder::styling::Style;
 use swarmer_api::responses::JobOverview;
+use swarmer_core::model::UnixMillis;
 use swarmer_core::model::duration::{age, ago};
 use swarmer_plan::jobs::{Run, RunState};
 use swarmer_runtime::task::clock;
@@ -31,25 +33,26 @@ fn exit_code(run: &Run) -> String {
     code.unwrap_or_default()
 }
 
-fn duration(run: &Run, now: u64) -> Option<String> {
-    Some(age(run.ended.unwrap_or(now).saturating_sub(run.started?)))
+fn duration(run: &Run, now: UnixMillis) -> Option<String> {
+    Some(age(run.ended.unwrap_or(now) - run.started?))
 }
 
-fn next_run(job: &JobOverview, now: u64) -> Option<String> {
+fn next_run(job: &JobOverview, now: UnixMillis) -> Option<String> {
     if job.paused || job.stopped {
         return Some(if job.paused { "paused" } else { "stopped" }.to_owned());
     }
-    let left = age(job.next_due?.saturating_sub(now).max(1000));
+    let left = age((job.next_due? - now).max(Duration::from_secs(1)));
     Some(format!("{} (in {left})", job.next_due_local.as_ref()?))
 }
 
-pub(super) fn list(jobs: &[JobOverview], now: u64) -> String {
+pub(super) fn list(jobs: &[JobOverview], now: UnixMillis) -> String {
     let headings = ["JOB", "SCHEDULE", "NEXT RUN", "LAST RUN", "RESULT", "EXIT"];
     let mut table = Table::new(&headings).with_style(style);
     let mut notes = String::new();
     for job in jobs {
         let last = job.last_result.as_ref();
-        let since = |run: &Run| ago(now.saturating_sub(run.ended.unwrap_or(run.due)).max(1000));
+        let since =
+            |run: &Run| ago((now - run.ended.unwrap_or(run.due)).max(Duration::from_secs(1)));
         table.row([
             job.name.clone(),
             job.settings.cron.clone(),
@@ -75,7 +78,7 @@ pub(super) fn list(jobs: &[JobOverview], now: u64) -> String {
 }
 
 /// The newest run comes last, as in `swarmer stack history`.
-pub(super) fn history(job: &JobOverview, now: u64) -> String {
+pub(super) fn history(job: &JobOverview, now: UnixMillis) -> String {
     let headings = [
         "RUN",
         "TRIGGER",
@@ -115,7 +118,7 @@ pub(super) fn history(job: &JobOverview, now: u64) -> String {
 }
 
 /// One line that says how a run has ended, or what it is doing.
-pub(super) fn result(job: &str, run: &Run, now: u64) -> String {
+pub(super) fn result(job: &str, run: &Run, now: UnixMillis) -> String {
     let verb = match run.state {
         RunState::Pending => "is pending",
         RunState::Running => "is running",
@@ -190,7 +193,7 @@ shop_report  * * * * *  1970-01-01 01:06 CET (in 60 s)  3 min ago  failed  7
 Run 197001010001 of shop_report failed on w1 after 3 s: exit code 7 [2J
 Run a00000000001 of shop_report is running on s1.
 ";
-        assert_eq!(list(&[job()], NOW), expected);
+        assert_eq!(list(&[job()], UnixMillis(NOW)), expected);
     }
 
     #[test]
@@ -203,6 +206,6 @@ a00000000001  manual    1970-01-01 00:03:20  100 s     s1    running  -     -
 
 Next run: 1970-01-01 01:06 CET (in 60 s)
 ";
-        assert_eq!(history(&job(), NOW), expected);
+        assert_eq!(history(&job(), UnixMillis(NOW)), expected);
     }
 }

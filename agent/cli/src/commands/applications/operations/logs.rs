@@ -7,10 +7,12 @@ mod restricted;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BinaryHeap};
 use std::io;
+use std::time::Duration;
 
 use clap::Args;
 use futures_util::future::join_all;
 use printer::{Printer, Source};
+use swarmer_core::model::UnixMillis;
 use swarmer_plan::deploys::finished::{failure_code, is_finished};
 use swarmer_plan::operations::logs::{Line, keep_tails, parse_time};
 use swarmer_plan::operations::selection::{display_name, name};
@@ -60,19 +62,19 @@ impl Arguments {
         let mut gap = None;
         for Source { task, .. } in sources.iter().filter(|source| source.service == name) {
             // Swarm needs a moment to create a task.
-            if task.created.saturating_sub(covered) > 3000 {
+            if task.created - covered > Duration::from_secs(3) {
                 gap = Some((covered, task.created));
             }
             // Nothing is missing after a job has completed.
             covered = covered.max(if task.has_ended() && task.state() != TaskState::Complete {
                 task.since
             } else {
-                u64::MAX
+                UnixMillis::MAX
             });
         }
         let (from, until) = gap.filter(|_| self.index.is_none())?;
         let is_asked = self.since.map_or(self.tail.0.is_none(), |since| {
-            since < i128::from(until) * 1_000_000
+            since < i128::from(until.0) * 1_000_000
         });
         let extent = if from == created {
             "begins at".to_owned()
@@ -97,7 +99,7 @@ fn tail(text: &str) -> Result<Tail, &'static str> {
 }
 
 pub(crate) fn time(text: &str) -> Result<i128, &'static str> {
-    parse_time(text, clock::unix_millis())
+    parse_time(text, clock::unix_millis().0)
         .ok_or("expected an age such as 10m, 24h or 7d, or a time such as 2026-01-02T13:00:00Z")
 }
 
@@ -271,7 +273,7 @@ async fn print_history(
         for task in &printer.incomplete {
             cursors
                 .entry(task.clone())
-                .or_insert(i128::from(clock::unix_millis()) * 1_000_000);
+                .or_insert(i128::from(clock::unix_millis().0) * 1_000_000);
         }
     }
     keep_tails(&mut held, tail.unwrap_or(0), |(source, _)| {

@@ -7,7 +7,6 @@ use swarmer_compose::{LoadedProject, Translation};
 use swarmer_plan::deploys::inputs::{Comparison, ProjectInputs};
 use swarmer_plan::deploys::project::UpRequest;
 use swarmer_plan::problem_code::ProblemCode;
-use swarmer_plan::risks;
 use swarmer_plan::spec::checksum::checksum;
 use swarmer_plan::stacks::stack_changes::{StackPlan, StackProblem};
 

@@ -10,7 +10,6 @@ use swarmer_compose::{Note, PinnedVolume, Translation};
 use swarmer_copier::read_parts;
 use swarmer_core::model::size;
 use swarmer_plan::problem_code::ProblemCode;
-use swarmer_plan::risks;
 use swarmer_plan::spec::stack::Stack;
 use swarmer_plan::spec::views::VolumeView;
 use swarmer_plan::stacks::stack_changes::StackProblem;

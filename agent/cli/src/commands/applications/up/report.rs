@@ -5,9 +5,7 @@ use std::collections::BTreeSet;
 use swarmer_compose::Note;
 use swarmer_plan::problem_code::ProblemCode;
 use swarmer_plan::spec::checksum::checksum;
-use swarmer_plan::stacks::stack_changes::{
-    Act, ServiceChanges, StackPlan, StackProblem, name_in_file,
-};
+use swarmer_plan::stacks::stack_changes::{Act, ServiceChanges, StackPlan, name_in_file};
 
 use crate::terminal::colour::{BAD, GOOD, WARNING, paint};
 use crate::terminal::table::clean;
@@ -127,7 +125,7 @@ impl Report<'_> {
 mod tests {
     use serde_json::json;
     use swarmer_plan::spec::Spec;
-    use swarmer_plan::stacks::stack_changes::service_changes;
+    use swarmer_plan::stacks::stack_changes::{StackProblem, service_changes};
 
     use super::*;
 

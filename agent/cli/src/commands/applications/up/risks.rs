@@ -2,7 +2,6 @@
 
 use swarmer_plan::deploys::project::UpRequest;
 use swarmer_plan::problem_code::ProblemCode;
-use swarmer_plan::risks;
 use swarmer_plan::spec::labels::API_LABEL;
 use swarmer_plan::stacks::stack_changes::{Change, StackPlan, StackProblem, name_in_file};
 

@@ -6,7 +6,6 @@ use std::collections::BTreeSet;
 use serde_json::{Value, json};
 use swarmer_compose::{SourceData, SourceMount, Translation};
 use swarmer_plan::problem_code::ProblemCode;
-use swarmer_plan::risks;
 use swarmer_plan::spec::Task;
 use swarmer_plan::spec::json::{items, string};
 use swarmer_plan::spec::task::TaskState;

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use serde_json::json;
 use swarmer_api::responses::VolumeDetails;
-use swarmer_core::model::size;
+use swarmer_core::model::{UnixMillis, size};
 use swarmer_plan::volumes::{Backup, Summary, backup_group};
 use swarmer_runtime::http_client::AgentClient;
 use swarmer_runtime::task::clock;
@@ -50,7 +50,7 @@ pub(super) fn names<'a>(names: impl IntoIterator<Item = &'a String>) -> String {
 pub(super) async fn restore_effects(
     client: &AgentClient,
     volumes: &[&String],
-    time: u64,
+    time: UnixMillis,
 ) -> Result<Vec<String>, Failure> {
     let mut group = Vec::new();
     for Summary { name, .. } in with_companions(client, volumes).await? {
@@ -92,7 +92,7 @@ pub(super) async fn release(
             .chain(&others)
             .map(|volume| &volume.name),
     );
-    let held: BTreeSet<u64> = health.held.iter().map(|held| held.backup).collect();
+    let held: BTreeSet<UnixMillis> = health.held.iter().map(|held| held.backup).collect();
     let expiring = held.iter().map(|time| {
         let time = clock::utc(*time);
         format!("The held backup of {group} from {time} UTC expires like any other, possibly with the next backup.")

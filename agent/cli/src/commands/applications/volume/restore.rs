@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use clap::Args;
 use serde_json::json;
 use swarmer_api::responses::{StackSummary, VolumeDetails};
-use swarmer_core::model::duration;
+use swarmer_core::model::{UnixMillis, duration};
 use swarmer_plan::deploys::project::Command;
 use swarmer_plan::risks::{Accepted, Risk};
 use swarmer_plan::stacks::stack_changes::name_in_file;
@@ -111,8 +111,8 @@ pub(super) async fn run(
     }
 }
 
-pub(super) fn when(time: u64) -> String {
-    let ago = duration::ago(clock::unix_millis().saturating_sub(time));
+pub(super) fn when(time: UnixMillis) -> String {
+    let ago = duration::ago(clock::unix_millis() - time);
     format!("{} UTC, {ago}", clock::utc(time))
 }
 
@@ -121,7 +121,7 @@ async fn backup_time(
     client: &AgentClient,
     details: &VolumeDetails,
     id: Option<&str>,
-) -> Result<u64, Failure> {
+) -> Result<UnixMillis, Failure> {
     let volume = &details.summary.name;
     let found = match id {
         None => details.default_backup().map(|backup| backup.time),
@@ -142,7 +142,7 @@ async fn time_in_stack(
     client: &AgentClient,
     details: &VolumeDetails,
     id: &str,
-) -> Result<Option<u64>, Failure> {
+) -> Result<Option<UnixMillis>, Failure> {
     let find = |details: &VolumeDetails| {
         let mut backups = details.backups.iter();
         let found = backups.rfind(|backup| backup.snapshot.starts_with(id));

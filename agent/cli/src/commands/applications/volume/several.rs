@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::de::DeserializeOwned;
 use serde_json::json;
+use swarmer_core::model::UnixMillis;
 use swarmer_plan::volumes::{RestoreChoice, Summary, UndoPoint, VolumeJobKind};
 use swarmer_runtime::http_client::{AgentClient, Request, escape};
 
@@ -117,8 +118,8 @@ impl Results {
 }
 
 /// The volumes of each time.
-fn by_time(times: &BTreeMap<String, u64>) -> BTreeMap<u64, Vec<&String>> {
-    let mut volumes: BTreeMap<u64, Vec<&String>> = BTreeMap::new();
+fn by_time(times: &BTreeMap<String, UnixMillis>) -> BTreeMap<UnixMillis, Vec<&String>> {
+    let mut volumes: BTreeMap<UnixMillis, Vec<&String>> = BTreeMap::new();
     for (name, time) in times {
         volumes.entry(*time).or_default().push(name);
     }
@@ -169,7 +170,7 @@ impl Several<'_> {
     async fn carry_out(
         &self,
         route: &str,
-        times: &BTreeMap<String, u64>,
+        times: &BTreeMap<String, UnixMillis>,
     ) -> Result<Results, Failure> {
         connect::put(self.client, route, json!(times).to_string()).await?;
         let results = self.wait(times.keys(), VolumeJobKind::Restore).await;

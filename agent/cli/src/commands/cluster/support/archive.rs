@@ -67,7 +67,7 @@ impl Archive {
         let version = env!("CARGO_PKG_VERSION");
         let index = format!("Collected by swarmer {version} at {time} UTC.\n\n{contents}");
         self.files.insert("contents.txt".to_owned(), index);
-        let written = self.write(path, now / 1000);
+        let written = self.write(path, now.as_secs());
         let bytes = written.map_err(|error| Failure::file("create", path.display(), error))?;
         let file = path.display().to_string();
         if json {

@@ -113,7 +113,7 @@ impl<'r> Revocation<'r> {
 fn may_be_later(token: &TokenSummary, operator: &TokenSummary) -> bool {
     match token.role {
         TokenRole::Join(_) => !token.is_founding() && token.created >= operator.created,
-        TokenRole::Restricted(_) => Some(token.created) >= operator.created_at,
+        TokenRole::Restricted(_) => token.created_at >= operator.created_at,
     }
 }
 

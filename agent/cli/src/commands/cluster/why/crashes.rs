@@ -2,6 +2,7 @@
 
 use std::fmt::Write as _;
 
+use swarmer_core::model::UnixMillis;
 use swarmer_plan::health::crashes::Series;
 use swarmer_runtime::http_client::escape_path;
 use swarmer_runtime::task::clock;
@@ -16,7 +17,7 @@ const FOLDED_LINES: usize = 3;
 pub(super) async fn describe(
     connect: &Connect<'_>,
     services: &[String],
-    since: u64,
+    since: UnixMillis,
     details: bool,
 ) -> String {
     let mut text = String::new();

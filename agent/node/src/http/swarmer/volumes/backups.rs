@@ -1,6 +1,7 @@
 //! `/v1/swarmer/volumes-copy`, `volumes-adopt` and `volumes-release`: backup settings, repositories and held backups.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use serde::Deserialize;
 use swarmer_core::config::Secret;
@@ -15,8 +16,8 @@ use crate::http::Api;
 use crate::volumes::record::{self, Environment};
 use crate::volumes::{LocalRestic, VolumeError, backup_state};
 
-/// In milliseconds. Each backup may pause containers.
-const SHORTEST_INTERVAL: u64 = 10_000;
+/// Each backup may pause containers.
+const SHORTEST_INTERVAL: Duration = Duration::from_secs(10);
 
 /// A setting that is left out stays as it is.
 #[derive(Default, PartialEq, Deserialize)]
@@ -39,7 +40,7 @@ impl ScheduleChange {
             _ if request.caller.grant.is_some() && change != Self::default() => Err(Problem::Denied(
                 "Permission denied: a maintainer can start a backup, but only an operator can change its settings".to_owned(),
             )),
-            Some(1..SHORTEST_INTERVAL) => Err(Problem::bad("the minimum interval is 10 s")),
+            Some(every @ 1..) if Duration::from_millis(every) < SHORTEST_INTERVAL => Err(Problem::bad("the minimum interval is 10 s")),
             _ => Ok(change),
         }
     }

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use swarmer_api::responses::VolumeDetails;
-use swarmer_core::model::MemberStatus;
+use swarmer_core::model::{MemberStatus, UnixMillis};
 use swarmer_http::base::{Outcome, Problem, Reply, Request, parse_uint};
 use swarmer_plan::risks::Risk;
 use swarmer_plan::volumes::{
@@ -16,12 +16,18 @@ use super::{ask, check_versions, details, named, record_event, target};
 use crate::http::Api;
 use crate::volumes::record;
 
-fn requested_time(request: &Request) -> Result<Option<u64>, Problem> {
-    request.query.some("time").map(parse_uint).transpose()
+fn requested_time(request: &Request) -> Result<Option<UnixMillis>, Problem> {
+    let time = request.query.some("time").map(parse_uint).transpose()?;
+    Ok(time.map(UnixMillis))
 }
 
 /// The time of the requested backup, or of the newest complete one.
-fn backup_time(api: &Api, request: &Request, name: &str, volume: &Volume) -> Result<u64, Problem> {
+fn backup_time(
+    api: &Api,
+    request: &Request,
+    name: &str,
+    volume: &Volume,
+) -> Result<UnixMillis, Problem> {
     let wanted = requested_time(request)?;
     if wanted.is_none() && !volume.backups.is_empty() {
         let details = details(&api.store().state(), name)?;
@@ -42,7 +48,7 @@ pub(super) fn risks(
     api: &Api,
     request: &Request,
     parameter: &str,
-    times: &BTreeMap<String, u64>,
+    times: &BTreeMap<String, UnixMillis>,
 ) -> Result<Vec<Risk>, Problem> {
     if request.query.some(parameter).is_some() {
         return Ok(Vec::new());

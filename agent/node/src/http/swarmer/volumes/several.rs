@@ -5,6 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use swarmer_core::model::UnixMillis;
 use swarmer_http::base::{Outcome, Problem, Reply, Request};
 use swarmer_plan::volumes::{CompleteBackups, RestoreChoice, Volume, VolumeRequest, Volumes};
 use swarmer_runtime::task::clock;
@@ -149,14 +150,14 @@ pub(crate) async fn choose_for_node(api: Api, request: Request) -> Outcome {
     answer(&api, &request, &selection, choice)
 }
 
-fn confirmed_times(request: &Request) -> Result<BTreeMap<String, u64>, Problem> {
+fn confirmed_times(request: &Request) -> Result<BTreeMap<String, UnixMillis>, Problem> {
     request.json("the body must give a time for each volume")
 }
 
 /// Makes a request from each volume and time in the body. `request_for` returns `None` if it does not know them.
 fn confirmed(
     request: &Request,
-    request_for: impl Fn(&String, u64) -> Option<VolumeRequest>,
+    request_for: impl Fn(&String, UnixMillis) -> Option<VolumeRequest>,
 ) -> Result<BTreeMap<String, VolumeRequest>, Problem> {
     let times = confirmed_times(request)?;
     if times.is_empty() {

@@ -1,6 +1,7 @@
 //! Lists the backups in a repository that another cluster has written, and gives this cluster a key to it.
 
 use serde::Deserialize;
+use swarmer_core::model::UnixMillis;
 use swarmer_plan::offsite::{Snapshot, VOLUME_HOST};
 use swarmer_plan::volumes::Backup;
 use swarmer_runtime::disk;
@@ -23,7 +24,7 @@ fn backups(snapshots: Vec<Snapshot>) -> Vec<Backup> {
         .filter(|snapshot| snapshot.hostname == VOLUME_HOST);
     let backups = own.filter_map(|snapshot| {
         Some(Backup {
-            time: snapshot.unix_seconds()?.checked_mul(1000)?,
+            time: UnixMillis::from_secs(snapshot.unix_seconds()?),
             snapshot: snapshot.id,
             paused: 0,
             asked: false,
@@ -80,6 +81,6 @@ mod tests {
             .iter()
             .map(|backup| (backup.snapshot.as_str(), backup.time))
             .collect();
-        assert_eq!(found, [("a", 2000), ("b", 60_000)]);
+        assert_eq!(found, [("a", UnixMillis(2000)), ("b", UnixMillis(60_000))]);
     }
 }

@@ -2,14 +2,15 @@
 
 use std::fs;
 
+use swarmer_core::model::UnixMillis;
 use swarmer_plan::offsite::{Claim, OWNER_HOST, Owner, Ownership, Snapshot, backups, ownership};
 
 use super::Restic;
 use crate::volumes::error::{Result, VolumeError, refused};
 
 const FILE: &str = "owner.txt";
-/// 2000-01-01 in Unix milliseconds. With this date, `restic restore latest` never picks a claim.
-const CLAIM_TIME: u64 = 946_684_800_000;
+/// 2000-01-01. With this date, `restic restore latest` never picks a claim.
+const CLAIM_TIME: UnixMillis = UnixMillis(946_684_800_000);
 
 fn foreign(owner: Owner, me: Owner) -> VolumeError {
     VolumeError::TakenOver(if owner.cluster == me.cluster {

@@ -6,6 +6,7 @@ use std::process::Stdio;
 use std::sync::Arc;
 
 use serde_json::Value;
+use swarmer_core::model::UnixMillis;
 use swarmer_plan::offsite::Snapshot;
 use swarmer_runtime::task::clock;
 
@@ -62,7 +63,7 @@ impl Restic<'_> {
         &self,
         path: &Path,
         host: &str,
-        time: u64,
+        time: UnixMillis,
         tags: &[String],
         full: bool,
     ) -> Result<String> {

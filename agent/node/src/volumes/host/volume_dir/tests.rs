@@ -1,3 +1,5 @@
+use std::time::Duration;
+
 use super::*;
 
 #[test]
@@ -95,7 +97,7 @@ fn v4_only_what_another_node_has_is_deleted_after_a_week() {
         assert_eq!(directory.holding(), Holding::default());
         place.join("rows")
     });
-    let after = |days: u64| clock::unix_millis() + days * 86_400_000;
+    let after = |days: u64| clock::unix_millis() + Duration::from_millis(days * 86_400_000);
     directory.expire(after(6)).unwrap();
     assert!(moved.exists());
     directory.expire(after(8)).unwrap();

@@ -2,8 +2,9 @@
 //! not fail the backup. It is recorded, and `swarmer status` reports it.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
-use swarmer_core::model::NodeId;
+use swarmer_core::model::{NodeId, UnixMillis};
 use swarmer_plan::volumes::{Backup, Failure, PRUNE_EVERY, REPAIR_EVERY, Slice};
 use swarmer_runtime::task::{Chain, clock};
 
@@ -11,8 +12,8 @@ use super::Work;
 use crate::volumes::commands::{Damage, DirectoryCommand, ResticCommand, Stored};
 use crate::volumes::error::{Result, refused};
 
-/// The cluster's own repository is deleted when another one has a history of this many milliseconds.
-const REPLACED_AFTER: u64 = 5 * 24 * 3_600_000;
+/// The cluster's own repository is deleted when another one has a history of this length.
+const REPLACED_AFTER: Duration = Duration::from_hours(5 * 24);
 
 /// The backup of one volume that the job has just made, or has failed to store.
 #[derive(Clone, Copy)]
@@ -20,7 +21,7 @@ pub(super) struct Attempt<'a> {
     pub(super) volume: &'a str,
     /// The server that has the mirror.
     pub(super) server: NodeId,
-    pub(super) time: u64,
+    pub(super) time: UnixMillis,
     /// Somebody has asked for this backup.
     pub(super) requested: bool,
 }
@@ -37,11 +38,11 @@ impl Work {
     pub(super) async fn maintain(
         &mut self,
         attempt: Attempt<'_>,
-        previous: Option<u64>,
+        previous: Option<UnixMillis>,
         short: bool,
     ) -> bool {
         let is_new_period =
-            previous.is_some_and(|then| then / PRUNE_EVERY != attempt.time / PRUNE_EVERY);
+            previous.is_some_and(|then| !then.shares_period(attempt.time, PRUNE_EVERY));
         // This comes first, so that the check does not find damage in snapshots that have expired.
         let mut deleted = self.delete_expired(attempt, short || is_new_period).await;
         let repair = |work: &Self| work.state(attempt.volume).ok()?.repair_attempt;
@@ -211,7 +212,7 @@ impl Work {
     }
 
     /// Returns the time of the oldest backup that remains.
-    async fn forget_and_prune(&self, attempt: Attempt<'_>, prune: bool) -> Result<u64> {
+    async fn forget_and_prune(&self, attempt: Attempt<'_>, prune: bool) -> Result<UnixMillis> {
         let volume = self.volume(attempt.volume)?;
         let state = self.state(attempt.volume)?;
         let health = &state.health;
@@ -231,8 +232,7 @@ impl Work {
             .backups
             .first()
             .map_or(attempt.time, |backup| backup.time);
-        let is_replaced =
-            !volume.repository.is_own() && attempt.time.saturating_sub(oldest) > REPLACED_AFTER;
+        let is_replaced = !volume.repository.is_own() && attempt.time - oldest > REPLACED_AFTER;
         if let (Some(images), true) = (&self.context.images, is_replaced && is_intact) {
             images.delete_repository_of(attempt.volume).await?;
         }

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Instant;
 
 use futures_util::future::join_all;
-use swarmer_core::model::{NodeId, duration};
+use swarmer_core::model::{NodeId, UnixMillis, duration};
 use swarmer_plan::volumes::{Backup, BackupSize, Volume, VolumeJobKind, pre_backup_services};
 use swarmer_runtime::task::clock;
 
@@ -36,7 +36,7 @@ enum Step {
     CheckUnpaused,
     Seal,
     /// Stores and records the backups, with this time.
-    Store(u64),
+    Store(UnixMillis),
 }
 
 struct Part {
@@ -84,7 +84,7 @@ pub(in crate::volumes::jobs) async fn run(groups: Vec<(Work, NodeId)>) {
 }
 
 /// Brings the mirrors to the state of one moment, and returns its time.
-async fn capture(parts: &mut [Part], may_skip_pause: bool) -> u64 {
+async fn capture(parts: &mut [Part], may_skip_pause: bool) -> UnixMillis {
     at_once(parts, Step::CatchUp { may_skip_pause }).await;
     at_once(parts, Step::Pause).await;
     let time = clock::unix_millis();
@@ -137,7 +137,7 @@ impl Part {
         }
     }
 
-    fn attempt<'n>(&self, volume: &'n str, time: u64) -> Attempt<'n> {
+    fn attempt<'n>(&self, volume: &'n str, time: UnixMillis) -> Attempt<'n> {
         Attempt {
             volume,
             server: self.server,
@@ -179,7 +179,10 @@ impl Part {
         for (name, volume) in &self.before {
             let mut owner = self.work.link_owner(name).await?;
             let mirror = self.work.link(self.server, name).await?;
-            let (short, host) = self.work.open_repository(self.attempt(name, 0)).await?;
+            let (short, host) = self
+                .work
+                .open_repository(self.attempt(name, UnixMillis::ZERO))
+                .await?;
             self.short = self.short || short;
             self.host = Some(host);
             if !volume.schedule.before.is_empty() {
@@ -240,7 +243,7 @@ impl Part {
         Ok(())
     }
 
-    async fn store(&mut self, time: u64) -> Result {
+    async fn store(&mut self, time: UnixMillis) -> Result {
         let host = self.host.clone();
         backup_state::change(&self.work.context.store, &self.before, |_, _, state| {
             state.interrupted.extend(host.clone())
@@ -293,7 +296,7 @@ impl Part {
         }
     }
 
-    async fn finish(mut self, time: u64) {
+    async fn finish(mut self, time: UnixMillis) {
         for (name, volume) in &self.before {
             let previous = volume.backups.last().map(|backup| backup.time);
             let attempt = self.attempt(name, time);

@@ -1,3 +1,5 @@
+use swarmer_core::model::UnixMillis;
+
 use super::*;
 
 #[test]
@@ -122,7 +124,7 @@ fn a_completed_job_whose_volume_was_moved_does_not_run_again() {
 fn a_new_service_may_crash_until_a_minute_after_the_others_are_ready() {
     let mut swarm = Swarm::of(&[replicated("db", 1), replicated("web", 1)]);
     swarm.rollout.goal.gives_up_early = true;
-    swarm.rollout.deadline = u64::MAX;
+    swarm.rollout.deadline = UnixMillis::MAX;
     swarm.rollout.goal.updated = ["db", "web"].map(str::to_owned).into();
     swarm.add("db", 1, "starting", 0);
     for second in 0..3 {

@@ -1,4 +1,4 @@
-use swarmer_core::model::FindingCode;
+use swarmer_core::model::{FindingCode, UnixMillis};
 
 use super::CommandState::{Disconnected, Due, Failed, Interrupted, Running, Succeeded};
 use super::HostState::{Rebooted, SameBoot, ShutdownPending, Unreachable};
@@ -38,7 +38,10 @@ fn cluster() -> ClusterStatus {
 
 fn driver() -> Driver {
     let id = "a".to_owned();
-    Driver { id, heard: 1 }
+    Driver {
+        id,
+        heard: UnixMillis(1),
+    }
 }
 
 fn plan(status: &ClusterStatus, accepted: &[&str]) -> RollingUpgrade {

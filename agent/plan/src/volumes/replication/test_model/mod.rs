@@ -9,7 +9,7 @@ use std::net::Ipv4Addr;
 use std::rc::Rc;
 
 use kernel::Kernel;
-use swarmer_core::model::NodeId;
+use swarmer_core::model::{NodeId, UnixMillis};
 
 use super::tests::{in_sync, volumes_with};
 use super::*;
@@ -53,7 +53,7 @@ impl Record {
         pair.state = self.state;
         pair.attachment = self.attachment;
         pair.is_deposed = self.is_deposed;
-        pair.handover = self.handover;
+        pair.handover = self.handover.map(UnixMillis);
         pair
     }
 
@@ -63,7 +63,7 @@ impl Record {
             state: pair.state,
             attachment: pair.attachment,
             is_deposed: pair.is_deposed,
-            handover: pair.handover,
+            handover: pair.handover.map(|time| time.0),
         }
     }
 }
@@ -76,7 +76,7 @@ fn answer((record, node, request, is_peer_alive): Question) -> (Record, Rc<Excha
         member: &|_| Some((Ipv4Addr::LOCALHOST.into(), is_peer_alive)),
         first_epoch: 0,
         new_id: 0,
-        now: 0,
+        now: UnixMillis::ZERO,
     };
     let exchange = Exchange {
         volume: "db".to_owned(),
@@ -275,8 +275,11 @@ impl World {
         add("the link fails", 0, &|world| world.kernel.cut());
         add("a handover begins or expires", 0, &|world| {
             let mut pair = world.record.to_pair();
-            pair.hand_over(0);
-            world.record.handover = pair.handover.filter(|_| world.record.handover.is_none());
+            pair.hand_over(UnixMillis::ZERO);
+            world.record.handover = pair
+                .handover
+                .filter(|_| world.record.handover.is_none())
+                .map(|time| time.0);
         });
         let standby = 1 - self.record.owner;
         if self.processes[standby] == Process::Idle && self.kernel.is_connected() {
