@@ -167,7 +167,9 @@ impl FloatingIp {
         let id = id.filter(|id| !id.is_empty())?;
         let listed = timeout(INTERVAL, self.engine.list_nodes(Filter::ids(&[&id]))).await;
         let node = listed.ok()?.ok()?.pop()?;
-        let mut all = Availability::NAMES.into_iter().map(|(_, known)| known);
-        all.find(|known| node.has_availability(*known))
+        Availability::NAMES
+            .into_iter()
+            .map(|(_, known)| known)
+            .find(|known| node.has_availability(*known))
     }
 }

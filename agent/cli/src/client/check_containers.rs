@@ -85,10 +85,11 @@ impl CheckEngine {
     /// The IDs of the drained and paused Swarm nodes, which cannot attach a container to an overlay network.
     pub async fn inactive_nodes(&self) -> Result<Vec<String>, Failure> {
         let nodes = self.0.call(Request::get("/nodes")).await?;
-        let inactive = items(&nodes)
+        Ok(items(&nodes)
             .map(Node::from_json)
-            .filter(|node| !node.is_active());
-        Ok(inactive.map(|node| node.id().to_owned()).collect())
+            .filter(|node| !node.is_active())
+            .map(|node| node.id().to_owned())
+            .collect())
     }
 
     /// This also removes the networks that interrupted commands have left.

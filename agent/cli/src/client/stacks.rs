@@ -219,12 +219,15 @@ pub(crate) fn conversion(plan: &StackPlan, command: Command) -> Option<StackProb
 
 /// Fails if the server refuses the plan. The plan's line numbers refer to `file`.
 pub(crate) fn refuse(plan: &StackPlan, file: Option<&Path>) -> Result<(), Failure> {
-    let fails = plan.problems.iter().filter(|problem| problem.fails());
-    let fails = fails.map(|problem| match (file, problem.line) {
-        (Some(file), Some(line)) => format!("{}:{line}: {}", file.display(), problem.what),
-        _ => problem.what.clone(),
-    });
-    let fails: Vec<String> = fails.collect();
+    let fails: Vec<String> = plan
+        .problems
+        .iter()
+        .filter(|problem| problem.fails())
+        .map(|problem| match (file, problem.line) {
+            (Some(file), Some(line)) => format!("{}:{line}: {}", file.display(), problem.what),
+            _ => problem.what.clone(),
+        })
+        .collect();
     fails
         .is_empty()
         .ok_or_else(|| Failure::new(fails.join("\n"), "Nothing was changed."))

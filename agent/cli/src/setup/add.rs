@@ -296,10 +296,9 @@ async fn finish(
         .iter()
         .map(|node| node.name.as_str())
         .collect();
-    let failing = health::upgrade_blockers(before)
+    let ignored: Vec<String> = health::upgrade_blockers(before)
         .into_iter()
-        .map(|finding| finding.subject.to_string());
-    let ignored: Vec<String> = failing
+        .map(|finding| finding.subject.to_string())
         .filter(|subject| !names.contains(&subject.as_str()))
         .collect();
     wait::healthy(plan, observer, |finding| {

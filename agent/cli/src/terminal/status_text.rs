@@ -223,8 +223,10 @@ const UNREACHABLE: &str = "unreachable";
 
 /// The member's state in one word.
 pub fn state(status: &ClusterStatus, member: &MemberSummary) -> &'static str {
-    let mut findings = status.findings.iter();
-    let worst = findings.find(|finding| finding.subject.is_named(&member.name));
+    let worst = status
+        .findings
+        .iter()
+        .find(|finding| finding.subject.is_named(&member.name));
     match worst.map(|worst| worst.severity) {
         _ if member.is_unreachable() => UNREACHABLE,
         _ if member.status == MemberStatus::Leaving => "leaving",

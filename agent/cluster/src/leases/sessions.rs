@@ -22,11 +22,12 @@ async fn expire(context: &LeaderContext) -> Result<Next, LeaderError> {
         return Ok(Next::OnTick);
     }
     let state = context.store.state();
-    let with_ttl = state
+    let alive: BTreeSet<_> = state
         .sessions()
         .iter()
-        .filter(|session| session.ttl.is_some());
-    let alive: BTreeSet<_> = with_ttl.map(|session| session.id).collect();
+        .filter(|session| session.ttl.is_some())
+        .map(|session| session.id)
+        .collect();
     let over = context.memory.expire_sessions(&alive, |renewed, now| {
         let sessions = state.sessions().iter().map(|session| &**session);
         plan(sessions, renewed, now)

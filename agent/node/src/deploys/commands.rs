@@ -47,8 +47,10 @@ impl Deploys {
     ) -> Result<(), DeployError> {
         let name = service.name();
         let service_id = service.id();
-        let mut nodes = observation.nodes.iter();
-        let node = nodes.find(|node| node.id() == task.node_id());
+        let node = observation
+            .nodes
+            .iter()
+            .find(|node| node.id() == task.node_id());
         let node = node.map_or(task.node_id(), Node::hostname);
         let found = Vec::from_iter(Crash::read(task, node, clock::unix_millis()));
         let (before, index) = CRASHES.named(name).read(&self.store.state())?;

@@ -44,13 +44,11 @@ impl Content {
 
     /// By service, including those that the deploy leaves as they are.
     pub(super) fn images(&self) -> BTreeMap<String, String> {
-        let services = self
-            .options
+        self.options
             .others
             .iter()
             .chain([&self.stack])
-            .flat_map(|stack| &stack.services);
-        services
+            .flat_map(|stack| &stack.services)
             .map(|(name, spec)| (name.clone(), spec.image().to_owned()))
             .collect()
     }

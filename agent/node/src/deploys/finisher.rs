@@ -81,8 +81,7 @@ impl Finisher {
         let ended = (services.iter()).filter(|service| service.tasks_in(&tasks).any(is_new));
         let results = join_all(Vec::from_iter(ended.map(|service| self.finish(service)))).await;
         results.into_iter().collect::<Result<(), _>>()?;
-        let completed = tasks.iter().map(|task| task.id().to_owned());
-        self.handled = completed.collect();
+        self.handled = tasks.iter().map(|task| task.id().to_owned()).collect();
         Ok(())
     }
 

@@ -111,9 +111,9 @@ impl Deploys {
         }
         .warnings()
         .into_iter();
-        let warnings =
-            warnings.map(|what| StackProblem::warning(ProblemCode::ImageNotCopied, what));
-        Ok(warnings.collect())
+        Ok(warnings
+            .map(|what| StackProblem::warning(ProblemCode::ImageNotCopied, what))
+            .collect())
     }
 
     async fn start_missing(
@@ -207,8 +207,10 @@ impl Deploys {
         let copy = copies.for_service(spec, &nodes)?;
         let objections = inventory::probe(&self.store, std::slice::from_ref(&copy), |_| true).await;
         let allowed = allowed_nodes(spec, &nodes);
-        let mut objecting = objections.values().map(|inventory| &inventory.swarm_node);
-        let is_blocked = objecting.any(|id| allowed.iter().any(|node| node.id() == id));
+        let is_blocked = objections
+            .values()
+            .map(|inventory| &inventory.swarm_node)
+            .any(|id| allowed.iter().any(|node| node.id() == id));
         (!is_blocked).then_some(copy)
     }
 

@@ -60,11 +60,11 @@ impl Deploys {
     }
 
     async fn job_pulls(&self, stack: &Stack, logins: &Logins) -> Vec<Pull> {
-        let templates = stack
+        let private = stack
             .services
             .values()
-            .filter(|spec| spec.is_job_template());
-        let private = templates.filter_map(|spec| Some((spec, logins.get(spec)?)));
+            .filter(|spec| spec.is_job_template())
+            .filter_map(|spec| Some((spec, logins.get(spec)?)));
         let mut private: Vec<_> = private.collect();
         if private.is_empty() {
             return Vec::new();
@@ -83,8 +83,10 @@ impl Deploys {
         let mut pulls = Vec::new();
         for (spec, login) in private {
             let allowed = allowed_nodes(spec, &nodes).into_iter();
-            let allowed = allowed.filter_map(|node| known.get(node.id()));
-            for node in allowed.filter(|node| !node.unreachable) {
+            for node in allowed
+                .filter_map(|node| known.get(node.id()))
+                .filter(|node| !node.unreachable)
+            {
                 let member = state
                     .members()
                     .find(|member| member.name.as_str() == node.name);

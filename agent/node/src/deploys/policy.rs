@@ -50,16 +50,20 @@ impl Deploys {
             let is_preview = PREVIEWS.named(&name).index(&self.store.state()) != 0;
             if is_preview && cluster.grants_api_writes() {
                 let protected = policy.protected_in(&content.stack);
-                let services = content.stack.services.iter_mut();
-                for (_, spec) in services.filter(|(service, _)| !protected.contains(*service)) {
+                for (_, spec) in content
+                    .stack
+                    .services
+                    .iter_mut()
+                    .filter(|(service, _)| !protected.contains(*service))
+                {
                     drop_raw_sockets(spec);
                 }
             }
             let checked = policy.check(&mut content.stack, &content.options.skipped);
             content.options.context.admission = checked.map_err(DeployError::Refused)?;
             let protected = policy.protected_services();
-            let protected = protected.map(|spec| spec.name().to_owned());
-            content.options.context.protected = protected.collect();
+            content.options.context.protected =
+                protected.map(|spec| spec.name().to_owned()).collect();
             let (plan, is_settled) = self.plan(content).await?;
             policy
                 .check_plan(&mut content.stack, &plan)

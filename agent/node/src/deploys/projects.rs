@@ -30,12 +30,13 @@ impl Deploys {
     pub async fn present(&self, stack: &str) -> Result<PresentStack, DeployError> {
         self.store.linearize().await?;
         let services = self.engine.observe_stack(stack).await?.services.into_iter();
-        let specs = services.map(|mut service| {
-            service.spec_mut().name_original_image();
-            service.into_spec()
-        });
-        let services: BTreeMap<String, Spec> =
-            specs.map(|spec| (spec.name().to_owned(), spec)).collect();
+        let services: BTreeMap<String, Spec> = services
+            .map(|mut service| {
+                service.spec_mut().name_original_image();
+                service.into_spec()
+            })
+            .map(|spec| (spec.name().to_owned(), spec))
+            .collect();
         let (history, _) = self.history(stack)?;
         let newest = history.deploys.last().filter(|_| history.removed.is_none());
         let exists = !services.is_empty()

@@ -90,8 +90,9 @@ impl Deploys {
         observation: &Observation,
     ) -> Result<Vec<Route>, DeployError> {
         let specs = observation.services.iter().map(Service::spec);
-        let specs = specs.map(|spec| (spec.name().to_owned(), spec.clone()));
-        let mut specs: BTreeMap<String, Spec> = specs.collect();
+        let mut specs: BTreeMap<String, Spec> = specs
+            .map(|spec| (spec.name().to_owned(), spec.clone()))
+            .collect();
         specs.retain(|name, spec| content.has_service(name) && spec.replicas() != Some(0));
         let state = self.store.state();
         let present = swarmer_plan::swarm::services(&state)?;

@@ -46,11 +46,13 @@ impl LocalEngine {
             .iter()
             .map(|service| (&*service.id, service))
             .collect();
-        let tasks = tasks.iter().map(|task| {
-            let service = by_id.get(task.service_id()).copied();
-            WantedTask::read(task, service, is_old(&task["CreatedAt"]))
-        });
-        Ok(tasks.collect())
+        Ok(tasks
+            .iter()
+            .map(|task| {
+                let service = by_id.get(task.service_id()).copied();
+                WantedTask::read(task, service, is_old(&task["CreatedAt"]))
+            })
+            .collect())
     }
 
     pub(super) async fn read_task_volumes(&self) -> Result<BTreeMap<String, bool>, EngineError> {

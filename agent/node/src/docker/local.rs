@@ -219,8 +219,10 @@ impl LocalEngine {
         let tasks = self.within("node ps", QUORUM_TIMEOUT, tasks).await??;
         for node in &mut view.nodes {
             let own = tasks.iter();
-            let own = own.filter(|task| task.node_id() == node.id);
-            node.outdated_tasks = own.filter(|task| read::is_outdated(task)).count();
+            node.outdated_tasks = own
+                .filter(|task| task.node_id() == node.id)
+                .filter(|task| read::is_outdated(task))
+                .count();
         }
         Ok(())
     }

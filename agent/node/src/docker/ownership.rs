@@ -77,10 +77,13 @@ impl LocalEngine {
         )?;
         // A rollback to an image with a digest runs nothing that is pushed later.
         let previous = services.iter();
-        let previous = previous.map(|service| service.previous_spec());
-        let previous = previous.filter(|spec| !spec.image().contains('@'));
-        let versions = services.iter().map(Service::spec).chain(previous);
-        let versions: Vec<Service> = versions
+        let previous = previous
+            .map(|service| service.previous_spec())
+            .filter(|spec| !spec.image().contains('@'));
+        let versions: Vec<Service> = services
+            .iter()
+            .map(Service::spec)
+            .chain(previous)
             .map(|spec| Service(json!({ "Spec": spec })))
             .collect();
         let specs = self.with_network_names(&networks, versions).await;
@@ -111,8 +114,11 @@ impl LocalEngine {
     /// Returns the services' specifications. A network whose name cannot be found may be the host's, and counts as it.
     async fn with_network_names(&self, networks: &[Value], services: Vec<Service>) -> Vec<Spec> {
         let mut names = self.network_names(networks, &services).await;
-        let specs = services.into_iter().map(Service::into_spec);
-        let mut specs: Vec<Spec> = specs.filter(|spec| spec.is_object()).collect();
+        let mut specs: Vec<Spec> = services
+            .into_iter()
+            .map(Service::into_spec)
+            .filter(|spec| spec.is_object())
+            .collect();
         for spec in &mut specs {
             for network in spec.networks() {
                 names

@@ -154,11 +154,14 @@ impl LocalEngine {
         let competes = all
             .iter()
             .any(|(_, service)| !service.pins.is_empty() && service.needs.reserves());
-        let watched = all.iter().filter(|(_, service)| {
-            service.pins.union(&service.mounts).any(is_pinned)
-                || competes && service.needs.reserves()
-        });
-        let ids: Vec<&str> = watched.map(|(raw, _)| raw.id()).collect();
+        let ids: Vec<&str> = all
+            .iter()
+            .filter(|(_, service)| {
+                service.pins.union(&service.mounts).any(is_pinned)
+                    || competes && service.needs.reserves()
+            })
+            .map(|(raw, _)| raw.id())
+            .collect();
         let path = Filter::services(&ids).path("/tasks");
         let body = if ids.is_empty() {
             Ok(bytes::Bytes::from_static(b"[]"))
@@ -229,8 +232,7 @@ impl LocalEngine {
     pub async fn pending_tasks(&self, service: &str) -> Result<BTreeSet<String>, EngineError> {
         let filter = Filter::services(&[service]).desired(&["running", "ready"]);
         let all = self.list_tasks(filter).await?;
-        let all = all.iter();
-        let pending = all.filter(|task| task.state() == TaskState::Pending);
+        let pending = all.iter().filter(|task| task.state() == TaskState::Pending);
         Ok(pending.map(|task| task.id().to_owned()).collect())
     }
 }

@@ -143,9 +143,11 @@ impl LocalEngine {
 
 /// Hostnames by id.
 pub(super) fn names(nodes: &[Node]) -> HashMap<&str, &str> {
-    let nodes = nodes.iter();
-    let named = nodes.filter(|node| !node.hostname().is_empty());
-    named.map(|node| (node.id(), node.hostname())).collect()
+    nodes
+        .iter()
+        .filter(|node| !node.hostname().is_empty())
+        .map(|node| (node.id(), node.hostname()))
+        .collect()
 }
 
 fn statuses(
@@ -153,8 +155,10 @@ fn statuses(
     tasks: &[Task],
     names: &HashMap<&str, &str>,
 ) -> Vec<SwarmServiceStatus> {
-    let statuses = services.iter().map(|service| status(service, tasks, names));
-    let mut statuses: Vec<_> = statuses.collect();
+    let mut statuses: Vec<_> = services
+        .iter()
+        .map(|service| status(service, tasks, names))
+        .collect();
     statuses.sort_by(|left, other| left.name.cmp(&other.name));
     statuses
 }
@@ -229,17 +233,20 @@ fn errors(places: Vec<Vec<&Task>>, names: &HashMap<&str, &str>, lacks: bool) -> 
         if matches!(wanted.raw_state(), TaskState::Running | TaskState::Complete) {
             return None;
         }
-        let mut same_version = tasks.iter().filter(|task| {
-            task.template() == wanted.template() && task["JobIteration"] == wanted["JobIteration"]
-        });
-        same_version.find_map(|task| {
-            let error = task.masked_error();
-            let node = names.get(task.node_id());
-            (!error.is_empty()).then(|| TaskError {
-                node: node.copied().unwrap_or_default().to_owned(),
-                error,
+        tasks
+            .iter()
+            .filter(|task| {
+                task.template() == wanted.template()
+                    && task["JobIteration"] == wanted["JobIteration"]
             })
-        })
+            .find_map(|task| {
+                let error = task.masked_error();
+                let node = names.get(task.node_id());
+                (!error.is_empty()).then(|| TaskError {
+                    node: node.copied().unwrap_or_default().to_owned(),
+                    error,
+                })
+            })
     });
     let mut errors: Vec<_> = errors.collect();
     errors.sort();

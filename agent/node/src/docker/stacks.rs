@@ -113,9 +113,10 @@ impl Found {
     }
 
     fn specs(&self, stack: &str) -> BTreeMap<String, Spec> {
-        let specs = self.of_stack(stack).map(Service::spec);
-        let specs = specs.map(|spec| (spec.name().to_owned(), spec.clone()));
-        specs.collect()
+        self.of_stack(stack)
+            .map(Service::spec)
+            .map(|spec| (spec.name().to_owned(), spec.clone()))
+            .collect()
     }
 
     /// The ports that services of this stack have now and give up in this deploy.
@@ -185,8 +186,11 @@ impl LocalEngine {
         let services = self.list_services(Filter::ALL).await?;
 
         let mut stacks = BTreeMap::new();
-        let specs = services.iter().map(|service| service.spec());
-        for stack in specs.filter_map(Spec::stack) {
+        for stack in services
+            .iter()
+            .map(|service| service.spec())
+            .filter_map(Spec::stack)
+        {
             *stacks.entry(stack.to_owned()).or_default() += 1;
         }
         Ok(stacks)
@@ -219,8 +223,10 @@ impl LocalEngine {
         services: &[Service],
     ) -> BTreeMap<String, String> {
         let mut names = network_names(listed);
-        let specs = services.iter().map(|service| service.spec());
-        let attached = specs.flat_map(Spec::networks);
+        let attached = services
+            .iter()
+            .map(|service| service.spec())
+            .flat_map(Spec::networks);
         let ids = BTreeSet::from_iter(attached.map(|network| network.target().to_owned()));
         for id in ids {
             let path = format!("/networks/{}?scope=swarm", escape_path(&id));
@@ -322,10 +328,13 @@ impl LocalEngine {
         }
         plan.made = made(stack, found);
         // An unchanged service may still be waiting because of an earlier deploy.
-        let stops = found
-            .of_stack(&stack.name)
-            .filter_map(|service| slow_stop::stop_time(container_spec(service.spec())));
-        plan.stop_seconds = Some(stops.map(|time| time.as_secs()).sum());
+        plan.stop_seconds = Some(
+            found
+                .of_stack(&stack.name)
+                .filter_map(|service| slow_stop::stop_time(container_spec(service.spec())))
+                .map(|time| time.as_secs())
+                .sum(),
+        );
         Ok(plan)
     }
 

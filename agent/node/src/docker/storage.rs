@@ -99,9 +99,12 @@ impl LocalEngine {
     /// The images of all services, and those to which `docker service rollback` would return them.
     pub(crate) async fn wanted_images(&self) -> Result<Vec<String>, EngineError> {
         let services = self.list_services(Filter::ALL).await?;
-        let specs = services.iter().flat_map(Service::both_specs);
-        let images = specs.map(|spec| spec.image().to_owned());
-        Ok(images.filter(|image| !image.is_empty()).collect())
+        Ok(services
+            .iter()
+            .flat_map(Service::both_specs)
+            .map(|spec| spec.image().to_owned())
+            .filter(|image| !image.is_empty())
+            .collect())
     }
 
     pub(crate) async fn engine_images(&self) -> Result<Vec<EngineImage>, EngineError> {

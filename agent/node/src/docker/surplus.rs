@@ -17,8 +17,11 @@ impl LocalEngine {
         services: &[Service],
         replicated: &mut [ReplicatedService],
     ) -> Result<(), EngineError> {
-        let suspects = services.iter().filter(is_suspect);
-        let mut ids: Vec<&str> = suspects.map(Service::id).collect();
+        let mut ids: Vec<&str> = services
+            .iter()
+            .filter(is_suspect)
+            .map(Service::id)
+            .collect();
         // Services without failover are left alone, unless an older agent gave them temporary replicas.
         let may_repeat = |service: &ReplicatedService| {
             service.quiet && (service.obstacle.is_none() || service.follows_failover)
@@ -49,9 +52,10 @@ fn is_suspect(service: &&Service) -> bool {
 
 /// Counts the slots in which Swarm wants a task to run. While a task is replaced, its slot has two.
 fn slots(tasks: &[Task], service: &str) -> u64 {
-    let all = tasks.iter();
-    let own = all.filter(|task| task.service_id() == service);
-    let wanted = own.filter(|task| task.desired_state() == TaskState::Running);
+    let wanted = tasks
+        .iter()
+        .filter(|task| task.service_id() == service)
+        .filter(|task| task.desired_state() == TaskState::Running);
     let slots: BTreeSet<_> = wanted.map(Task::slot).collect();
     slots.len() as u64
 }

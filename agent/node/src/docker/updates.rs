@@ -91,14 +91,20 @@ impl LocalEngine {
     /// The IDs of the services whose update or rollback is in progress.
     pub async fn updating_services(&self) -> Result<BTreeSet<String>, EngineError> {
         let services = self.list_services(Filter::ALL).await?;
-        let updating = services.iter().filter(|service| service.is_updating());
-        Ok(updating.map(|service| service.id().to_owned()).collect())
+        Ok(services
+            .iter()
+            .filter(|service| service.is_updating())
+            .map(|service| service.id().to_owned())
+            .collect())
     }
 
     /// The IDs of the nodes that are connected to the Swarm's leader.
     pub async fn ready_nodes(&self) -> Result<BTreeSet<String>, EngineError> {
         let nodes = self.list_nodes(Filter::ALL).await?;
-        let ready = nodes.iter().filter(|node| node.is_ready());
-        Ok(ready.map(|node| node.id().to_owned()).collect())
+        Ok(nodes
+            .iter()
+            .filter(|node| node.is_ready())
+            .map(|node| node.id().to_owned())
+            .collect())
     }
 }

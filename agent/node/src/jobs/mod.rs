@@ -145,13 +145,14 @@ fn pause(state: &State) -> Duration {
 /// The time until a job is due, or until its run is looked at again.
 fn until_needed(state: &State) -> Duration {
     let now = clock::unix_millis();
-    let pauses = jobs::all(state).filter_map(|(_, job)| match job.active() {
-        Some(_) => Some(DURING_RUN),
-        None => job
-            .next_due(job.handled_until)
-            .map(|due| (due - now).max(AFTER_PROGRESS)),
-    });
-    pauses.fold(pause(state), Duration::min)
+    jobs::all(state)
+        .filter_map(|(_, job)| match job.active() {
+            Some(_) => Some(DURING_RUN),
+            None => job
+                .next_due(job.handled_until)
+                .map(|due| (due - now).max(AFTER_PROGRESS)),
+        })
+        .fold(pause(state), Duration::min)
 }
 
 impl Round for Scheduler {

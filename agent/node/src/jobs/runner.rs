@@ -39,8 +39,7 @@ impl Runner {
             let volumes = self.store.state().get(VOLUMES)?;
             swarm.busy_volumes = jobs::busy_volumes(&volumes);
         }
-        let templates = swarm.templates.iter();
-        let templates = templates.map(|template| template.name());
+        let templates = swarm.templates.iter().map(|template| template.name());
         let recorded = JOBS.entries(&state).map(|(name, ..)| name);
         let names: BTreeSet<&str> = recorded.chain(templates).collect();
         // The jobs advance side by side, so that a node that is slow to send a log delays no other job's step.

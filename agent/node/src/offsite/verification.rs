@@ -89,11 +89,13 @@ impl Job<'_> {
         };
         let copies = Copies::of(state);
         specs.retain(|spec| !is_run(spec.name()) && !copies.is_in_backup(spec, state, blobs));
-        let lines = specs.iter().map(|spec| {
-            let image = spec.original_image();
-            format!("  {}: {}", spec.name(), ImageRef(&image).short())
-        });
-        let mut lines: Vec<String> = lines.collect();
+        let mut lines: Vec<String> = specs
+            .iter()
+            .map(|spec| {
+                let image = spec.original_image();
+                format!("  {}: {}", spec.name(), ImageRef(&image).short())
+            })
+            .collect();
         if !lines.is_empty() {
             lines.sort();
             let heading = "The backup lacks the images of these services, so a restore must pull them from elsewhere:";

@@ -133,8 +133,10 @@ impl DrainLoop {
             stopping.retain(|_, node| ready.contains(node));
         }
         self.record(&stopping.into_keys().collect()).await?;
-        let versions = tasks.iter().map(|task| task.version());
-        let versions = versions.fold(0, u64::wrapping_add);
+        let versions = tasks
+            .iter()
+            .map(|task| task.version())
+            .fold(0, u64::wrapping_add);
         let now = clock::now();
         if versions != self.last_change.0 {
             self.last_change = (versions, now);

@@ -201,11 +201,12 @@ impl ExpiryLoop {
             let Some(repository) = self.images.index.repository(&name).filter(|_| !has_rule) else {
                 continue;
             };
-            let deploys = all
+            let times: Vec<u64> = all
                 .get(stack_of(&name))
                 .into_iter()
-                .flat_map(|history| &history.deploys);
-            let times: Vec<u64> = deploys.map(|deploy| deploy.begun.as_secs()).collect();
+                .flat_map(|history| &history.deploys)
+                .map(|deploy| deploy.begun.as_secs())
+                .collect();
             let before = expiry_time(&times, self.grace.as_secs(), now);
             let gone = expired_builds(&name, &repository, &used, before);
             let removed = self.images.index.delete_all(&name, gone, listed).await?;

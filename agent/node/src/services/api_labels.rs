@@ -13,11 +13,13 @@ use crate::docker::{EngineError, Filter, LocalEngine};
 /// Only a manager's engine can answer.
 pub(crate) async fn list(engine: &LocalEngine) -> Result<ApiLabels, EngineError> {
     let services = engine.list_services(Filter::label(API_LABEL)).await?;
-    let labels = services.iter().map(|service| {
-        let label = service.label(API_LABEL);
-        (service.id().to_owned(), label.to_owned())
-    });
-    Ok(labels.collect())
+    Ok(services
+        .iter()
+        .map(|service| {
+            let label = service.label(API_LABEL);
+            (service.id().to_owned(), label.to_owned())
+        })
+        .collect())
 }
 
 pub(crate) struct LabelSource {

@@ -20,8 +20,9 @@ fn lacks_reason(finding: &Finding) -> bool {
 
 /// Whether [`add_task_failures`] could add something.
 pub fn needs_task_failures(findings: &[Finding]) -> bool {
-    let mut findings = findings.iter();
-    findings.any(|finding| lacks_reason(finding) || finding.code == FindingCode::NodeUnreachable)
+    findings
+        .iter()
+        .any(|finding| lacks_reason(finding) || finding.code == FindingCode::NodeUnreachable)
 }
 
 pub fn add_task_failures(findings: &mut Vec<Finding>, failures: &[TaskFailure]) {
@@ -31,16 +32,16 @@ pub fn add_task_failures(findings: &mut Vec<Finding>, failures: &[TaskFailure]) 
         has_running_task,
     } in failures
     {
-        let mut own = findings
+        if let Some(finding) = findings
             .iter_mut()
-            .filter(|finding| finding.subject.is_named(service));
-        if let Some(finding) = own.find(|finding| lacks_reason(finding)) {
+            .filter(|finding| finding.subject.is_named(service))
+            .find(|finding| lacks_reason(finding))
+        {
             finding.evidence = format!("Cause: {reason}.");
         } else if !has_running_task {
-            let mut nodes = findings
+            let node = findings
                 .iter()
-                .filter(|finding| finding.code == FindingCode::NodeUnreachable);
-            let node = nodes
+                .filter(|finding| finding.code == FindingCode::NodeUnreachable)
                 .find(|node| reason.starts_with(&format!("node {} is unreachable", node.subject)));
             let down = node.map(|node| {
                 Finding::fails(FindingCode::ServiceStranded, service, "has no running task")

@@ -134,8 +134,10 @@ const BY_WORDING: [FindingCode; 3] = [
 
 pub(super) fn topic_and_level(finding: &Finding) -> (String, Level) {
     let code = &finding.code;
-    let mut levels = LEVELS.iter().chain(NEWER_LEVELS);
-    let listed = levels.find(|(listed, ..)| listed == code);
+    let listed = LEVELS
+        .iter()
+        .chain(NEWER_LEVELS)
+        .find(|(listed, ..)| listed == code);
     if let Some((_, topic, level)) = listed {
         return ((*topic).to_owned(), *level);
     }

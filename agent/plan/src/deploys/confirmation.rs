@@ -26,9 +26,9 @@ impl<'o> Container<'o> {
             })
         });
         let runs = |task: &Task| task.is_wanted() && task.state() == TaskState::Running;
-        let chosen =
-            containers.filter(|container| is_chosen(container.service) && runs(&container.task));
-        chosen.collect()
+        containers
+            .filter(|container| is_chosen(container.service) && runs(&container.task))
+            .collect()
     }
 
     pub fn id(&self) -> &'o str {

@@ -112,8 +112,12 @@ pub fn last_exit(observation: &Observation, service: &Service) -> Option<Exit> {
 /// The newest task of the service's present version that [`ends_command`].
 pub fn ended_task<'o>(observation: &'o Observation, service: &'o Service) -> Option<&'o Task> {
     let tasks = observation.tasks_of(service);
-    let ended = tasks.filter(|task| ends_command(task) && task.is_current(service));
-    Some(ended.max_by_key(|task| task.created())?.task)
+    Some(
+        tasks
+            .filter(|task| ends_command(task) && task.is_current(service))
+            .max_by_key(|task| task.created())?
+            .task,
+    )
 }
 
 /// The exit that finishes a service after its deploy, unless the container was stopped.

@@ -9,8 +9,10 @@ use crate::stacks::observation::Observation;
 /// Rule D4: a sentence for each running job that a deploy must not interrupt. `changed` has the services that the
 /// deploy writes or removes. A job may use any database of its stack, whatever its `depends_on` says.
 pub fn waits(stack: &Stack, present: &Observation, changed: &BTreeSet<&str>) -> Vec<String> {
-    let mut services = changed.iter().filter_map(|name| present.service(name));
-    let changes_data = services.any(|service| service.spec().has_data());
+    let changes_data = changed
+        .iter()
+        .filter_map(|name| present.service(name))
+        .any(|service| service.spec().has_data());
     let waits = present.services.iter().filter_map(|service| {
         let name = service.name();
         let is_job = !service.job_status().is_null() || stack.is_awaited(name);

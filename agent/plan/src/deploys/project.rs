@@ -56,10 +56,11 @@ pub struct ProjectRecord {
 impl ProjectRecord {
     /// Those of the `present` services that have data, and have not been edited since version 0.3.0 deployed them.
     pub fn unedited<'s>(&self, present: impl Iterator<Item = &'s Spec>) -> BTreeSet<String> {
-        let names = present
+        present
             .filter(|spec| spec.has_data())
-            .map(|spec| spec.name().to_owned());
-        names.filter(|name| !self.edited.contains(name)).collect()
+            .map(|spec| spec.name().to_owned())
+            .filter(|name| !self.edited.contains(name))
+            .collect()
     }
 
     /// Records a deploy whose command began at `started`. Returns `false` if a later command has overtaken it.
@@ -274,9 +275,10 @@ pub fn own_volumes<'s>(stack: &str, specs: impl Iterator<Item = &'s Spec>) -> BT
     let mut volumes = BTreeSet::new();
     for spec in specs {
         let local = ServiceVolumes::of("", spec).mounts;
-        let mounts = spec.mounts();
-        let own = mounts.filter(|mount| mount.labels()[STACK_LABEL] == stack);
-        let own = own.map(|mount| mount.source().to_owned());
+        let own = spec
+            .mounts()
+            .filter(|mount| mount.labels()[STACK_LABEL] == stack)
+            .map(|mount| mount.source().to_owned());
         volumes.extend(own.filter(|name| local.contains(name)));
     }
     volumes

@@ -165,9 +165,9 @@ impl<'c> Check<'c> {
         let is_current = |task: &ObservedTask| task.is_current(self.service);
         let history: Vec<ObservedTask> = tasks.iter().copied().take_while(is_current).collect();
         let live = tasks.iter().copied();
-        let live = live.filter(|task| task.is_active());
-        let (current, outdated): (Vec<ObservedTask>, Vec<ObservedTask>) =
-            live.partition(|task| is_current(task) && !self.has_old_ports(*task));
+        let (current, outdated): (Vec<ObservedTask>, Vec<ObservedTask>) = live
+            .filter(|task| task.is_active())
+            .partition(|task| is_current(task) && !self.has_old_ports(*task));
         let task = current.first().copied();
         let is_complete = |task: &ObservedTask| task.state() == TaskState::Complete;
         let has_completed = if self.is_job() {
@@ -280,8 +280,10 @@ impl<'c> Check<'c> {
         let task = tasks.find(|task| task.state() == TaskState::Pending)?;
         let pins = ServiceVolumes::of("", self.service.spec()).pins;
         let has_node = |volume: &str| {
-            let mut nodes = observation.nodes.iter();
-            nodes.any(|node| node.has_label(label(volume)))
+            observation
+                .nodes
+                .iter()
+                .any(|node| node.has_label(label(volume)))
         };
         let volume = pins.iter().find(|volume| !has_node(volume))?;
         Some((

@@ -195,8 +195,10 @@ fn cached_backends(
     let is_public = spec.is_public();
     let declared = stack.depends_on.get(name).filter(|all| !all.is_empty());
     let is_named = |other: &Spec| {
-        let mut aliases = other.networks().flat_map(AttachmentView::aliases);
-        aliases.any(|alias| words.contains(alias))
+        other
+            .networks()
+            .flat_map(AttachmentView::aliases)
+            .any(|alias| words.contains(alias))
     };
     let mut others = stack.services.iter().filter(|(other, _)| *other != name);
     let is_opaque = is_public && declared.is_none() && !others.any(|(_, other)| is_named(other));

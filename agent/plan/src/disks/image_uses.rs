@@ -68,8 +68,9 @@ pub(super) fn key(image: &str) -> String {
     if let Some(digest) = image.digest() {
         return digest.to_owned();
     }
-    let prefixes = ["index.docker.io/", "docker.io/", "library/"].into_iter();
-    let name = prefixes.fold(image.repository(), |name, prefix| name.trim_prefix(prefix));
+    let name = ["index.docker.io/", "docker.io/", "library/"]
+        .into_iter()
+        .fold(image.repository(), |name, prefix| name.trim_prefix(prefix));
     format!("{name}:{}", image.tag().unwrap_or("latest"))
 }
 

@@ -21,8 +21,10 @@ pub fn expired<'r>(
             .flat_map(|deploy| deploy.images.values());
         images.map(move |image| (stack.as_str(), image.as_str()))
     });
-    let specs = services.iter().flat_map(Service::both_specs);
-    let running = specs.map(|spec| (stack_of(spec), spec.image()));
+    let running = services
+        .iter()
+        .flat_map(Service::both_specs)
+        .map(|spec| (stack_of(spec), spec.image()));
     let needed = deployed.chain(running).filter_map(|(stack, image)| {
         let named = repository_of_copy(image).map(str::to_owned);
         named.or_else(|| copy_repository(stack, image))

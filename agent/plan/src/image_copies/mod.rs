@@ -222,8 +222,8 @@ impl Copies {
     fn candidates<'n>(&self, spec: &Spec, nodes: &'n [Node]) -> Vec<&'n Node> {
         let counts = |node: &&Node| self.is_member(node) || node.is_ready();
         let qualifies = |node: &&Node| {
-            let mut constraints = spec.constraints();
-            constraints.all(|constraint| pinned_by(constraint).is_some() || node.meets(constraint))
+            spec.constraints()
+                .all(|constraint| pinned_by(constraint).is_some() || node.meets(constraint))
         };
         let mut all: Vec<&Node> = nodes.iter().filter(counts).collect();
         if all.iter().any(qualifies) {
@@ -243,8 +243,7 @@ impl Copies {
 
     /// The architectures that both the image and a node of the service have.
     fn architectures(&self, spec: &Spec, nodes: &[Node]) -> Architectures {
-        let platforms = items(spec.platforms());
-        let offered: Vec<&str> = platforms
+        let offered: Vec<&str> = items(spec.platforms())
             .map(|platform| string(&platform["Architecture"]))
             .collect();
         let is_offered = |own: &&str| {

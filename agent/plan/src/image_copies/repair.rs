@@ -16,8 +16,9 @@ const PULL_ERRORS: [&str; 3] = ["no such image", "pull", "failed to resolve"];
 impl Copies {
     /// Whether a failed pull on any node could be repaired, so that the service's tasks are worth reading.
     pub fn may_repair(&self, service: &Service, nodes: &[Node]) -> bool {
-        let mut candidates = self.candidates(service.spec(), nodes).into_iter();
-        candidates.any(|node| self.alternative(service, node, nodes).is_some())
+        self.candidates(service.spec(), nodes)
+            .into_iter()
+            .any(|node| self.alternative(service, node, nodes).is_some())
     }
 
     /// Returns the service's new specification. All objects are as Docker lists them.

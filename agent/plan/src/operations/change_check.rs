@@ -75,16 +75,19 @@ impl ChangeCheck {
 
     /// The risks apart from the update order.
     pub fn coded_risks(&self) -> Vec<Risk> {
-        let risks = self.risk_codes.iter().zip(&self.risks);
-        risks
+        self.risk_codes
+            .iter()
+            .zip(&self.risks)
             .map(|(code, what)| Risk::new(code.clone(), what))
             .collect()
     }
 
     /// The risks that a request for the change must accept.
     pub fn all_risks(&self) -> Vec<Risk> {
-        let order = self.start_first_risk.iter();
-        let order = order.map(|what| Risk::new(ProblemCode::WriterAdded, what));
+        let order = self
+            .start_first_risk
+            .iter()
+            .map(|what| Risk::new(ProblemCode::WriterAdded, what));
         self.coded_risks().into_iter().chain(order).collect()
     }
 }
@@ -275,9 +278,11 @@ impl ServiceState<'_> {
 
     /// The IDs of the nodes that accept new tasks.
     fn usable_nodes(&self) -> impl Iterator<Item = &str> {
-        let nodes = self.nodes.iter();
-        let active = nodes.filter(|node| node.is_active()).map(Node::id);
-        active.filter(|id| (self.is_reachable)(id))
+        self.nodes
+            .iter()
+            .filter(|node| node.is_active())
+            .map(Node::id)
+            .filter(|id| (self.is_reachable)(id))
     }
 
     /// Describes data that a new task could not reach. The text lacks its subject, the service.

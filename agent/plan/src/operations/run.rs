@@ -273,9 +273,11 @@ impl Run<'_> {
     fn constraints(&self) -> Result<Vec<String>, Obstacle> {
         let name = name(self.service);
         let spec = self.service.spec();
-        let own = spec.constraints();
-        let own = own.filter(|text| *text != NO_NODE && !slow_stop::is_constraint(text));
-        let mut constraints: Vec<String> = own.map(str::to_owned).collect();
+        let mut constraints: Vec<String> = spec
+            .constraints()
+            .filter(|text| *text != NO_NODE && !slow_stop::is_constraint(text))
+            .map(str::to_owned)
+            .collect();
         constraints.extend(
             self.overrides
                 .node

@@ -116,11 +116,9 @@ pub fn choose_replica<'t>(
 
 /// The named volumes and the host directories that a service's containers may write to, except for caches.
 pub fn written_data(spec: &Spec) -> Vec<&str> {
-    let mounts = spec.mounts();
-    let sources = mounts
+    spec.mounts()
         .filter(|mount| mount.writes_data())
-        .map(MountView::source);
-    sources
+        .map(MountView::source)
         .filter(|source| !source.is_empty() && !source.ends_with(".sock"))
         .collect()
 }

@@ -42,8 +42,7 @@ pub fn unguarded_problems(
     nodes: &[Node],
 ) -> Vec<StackProblem> {
     let problems = services.iter().filter_map(|(service, spec)| {
-        let allowed = allowed_nodes(spec, nodes).into_iter();
-        let names = allowed.filter_map(|node| unguarded.get(node.id()).copied());
+        let names = allowed_nodes(spec, nodes).into_iter().filter_map(|node| unguarded.get(node.id()).copied());
         let names = node_list(&names.collect());
         let what = format!(
             "{service} can run on {names}, where Docker has no start guard, so two of its containers can write to its data at once. `swarmer status` shows the cause as soon as the node has data"

@@ -84,8 +84,9 @@ impl Cluster {
     }
 
     pub(super) fn services_of<'s>(&'s self, stack: &'s str) -> impl Iterator<Item = &'s Spec> {
-        let all = self.services.iter();
-        all.filter(move |spec| spec.stack() == Some(stack))
+        self.services
+            .iter()
+            .filter(move |spec| spec.stack() == Some(stack))
     }
 
     pub(super) fn objects_named<'s>(
@@ -118,9 +119,10 @@ impl Cluster {
     }
 
     pub(super) fn is_used_outside(&self, stack: &str, resource: &Resource) -> bool {
-        let all = self.services.iter();
-        let mut others = all.filter(|spec| spec.stack() != Some(stack));
-        others.any(|spec| uses(spec).contains(resource))
+        self.services
+            .iter()
+            .filter(|spec| spec.stack() != Some(stack))
+            .any(|spec| uses(spec).contains(resource))
     }
 
     /// Docker ignores a mount's options if the volume exists, so such a volume reaches the host in every service.
@@ -204,8 +206,8 @@ impl Cluster {
             .filter(|object| object.stack.as_ref() == Some(&stack.name));
         let running = self
             .services_of(&stack.name)
-            .map(|spec| (spec.name(), spec));
-        let running = running.filter(|(name, _)| !is_protected(name));
+            .map(|spec| (spec.name(), spec))
+            .filter(|(name, _)| !is_protected(name));
         Admission {
             running: running
                 .map(|(name, spec)| (name.to_owned(), lasting_uses(spec)))

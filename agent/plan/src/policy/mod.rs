@@ -314,8 +314,12 @@ impl<'a> Policy<'a> {
         }
         let resource = Resource::new(Kind::ServiceName, name);
         // Swarm ignores the case of names.
-        let mut all = self.cluster.services.iter();
-        if all.any(|other| other.name().eq_ignore_ascii_case(name)) {
+        if self
+            .cluster
+            .services
+            .iter()
+            .any(|other| other.name().eq_ignore_ascii_case(name))
+        {
             return Some(format!(
                 "has the name of a service outside stack {}: rename it",
                 self.stack

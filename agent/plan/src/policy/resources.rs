@@ -270,16 +270,20 @@ pub(super) fn driver_volumes(spec: &Spec) -> impl Iterator<Item = Resource> {
 }
 
 fn volume_mounts(spec: &Spec) -> impl Iterator<Item = MountView<'_>> {
-    let mounts = spec.mounts();
-    mounts.filter(|mount| mount.is_volume() && !mount.source().is_empty())
+    spec.mounts()
+        .filter(|mount| mount.is_volume() && !mount.source().is_empty())
 }
 
 fn settings(spec: &Spec) -> Vec<String> {
     let task = spec.template();
     let container = container_spec(spec);
     let mut found = Vec::new();
-    let volumes = spec.mounts().map(MountView::volume_options);
-    for (key, value) in volumes.chain([spec, container]).flat_map(labels) {
+    for (key, value) in spec
+        .mounts()
+        .map(MountView::volume_options)
+        .chain([spec, container])
+        .flat_map(labels)
+    {
         let is_below = |own: &&str| {
             key.strip_prefix(*own)
                 .is_some_and(|rest| rest.is_empty() || rest.starts_with('.'))

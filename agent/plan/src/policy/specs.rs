@@ -130,8 +130,9 @@ fn label_problem(spec: &Value, stack: &str) -> Option<String> {
     if spec["Labels"][STACK_LABEL] != stack {
         return Some(format!("lacks the label {STACK_LABEL}={stack}"));
     }
-    let mut keys = entries(&spec["Labels"]).map(|(key, _)| key);
-    let key = keys.find(|key| *key != STACK_LABEL && is_reserved_label(key))?;
+    let key = entries(&spec["Labels"])
+        .map(|(key, _)| key)
+        .find(|key| *key != STACK_LABEL && is_reserved_label(key))?;
     Some(format!("has the label {key}"))
 }
 

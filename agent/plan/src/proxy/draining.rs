@@ -57,8 +57,8 @@ pub fn stopping_containers(tasks: &[Task], now: UnixMillis) -> BTreeMap<String, 
 }
 
 fn has_overlay(task: &Task) -> bool {
-    let mut networks = items(&task["NetworksAttachments"]);
-    networks.any(|network| network["Network"]["Spec"]["Name"] != "bridge")
+    items(&task["NetworksAttachments"])
+        .any(|network| network["Network"]["Spec"]["Name"] != "bridge")
 }
 
 /// The time until the tasks of an update are listed again. `unchanged`: for how long the list has been the same.
@@ -71,8 +71,9 @@ pub fn drain_poll_interval(tasks: &[Task], unchanged: Duration) -> Duration {
 }
 
 fn running(tasks: &[Task]) -> impl Iterator<Item = &Task> {
-    let all = tasks.iter();
-    all.filter(|task| task.state() == TaskState::Running)
+    tasks
+        .iter()
+        .filter(|task| task.state() == TaskState::Running)
 }
 
 #[cfg(test)]

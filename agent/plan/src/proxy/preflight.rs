@@ -166,8 +166,10 @@ impl Preflight {
     /// Docker sends all traffic for a published port to the service, so the proxy would silently get none.
     fn check_ports(&mut self, present: &[SwarmService], wanted: &BTreeMap<String, Spec>) {
         for (name, spec) in wanted {
-            let tcp = spec.ports().filter(|port| port.protocol_or_tcp() == "tcp");
-            let taken = tcp.filter_map(PortView::published);
+            let taken = spec
+                .ports()
+                .filter(|port| port.protocol_or_tcp() == "tcp")
+                .filter_map(PortView::published);
             for port in taken.filter(|port| PORTS.contains(port)) {
                 let mut had = present.iter().filter(|service| service.name == *name);
                 let has_it = had.any(|service| {

@@ -151,7 +151,10 @@ pub fn could_start<'t>(tasks: &'t [Task], stopped: &BTreeSet<String>) -> BTreeSe
             && !constraints
                 .any(|constraint| constraint == NOT_RESTORED || constraint == stopped::NO_NODE)
     };
-    let left = tasks.iter().filter(is_left);
-    let services = left.map(Task::service_id);
-    services.filter(|id| stopped.contains(*id)).collect()
+    tasks
+        .iter()
+        .filter(is_left)
+        .map(Task::service_id)
+        .filter(|id| stopped.contains(*id))
+        .collect()
 }

@@ -159,11 +159,10 @@ pub fn news(
 
 /// For how long [`news`] must keep returning this event before it is recorded. A new failure is never held back.
 pub fn settling_time(events: &Events, new: &NewEvent) -> Duration {
-    let own = events
+    let recent: Vec<(UnixMillis, &str)> = events
         .iter()
         .rev()
-        .filter(|event| event.subject == new.subject);
-    let recent: Vec<(UnixMillis, &str)> = own
+        .filter(|event| event.subject == new.subject)
         .map(|event| (event.time, event.code()))
         .filter(|(_, code)| {
             [ALL_FAIL, SOME_FAIL, PASSES, GONE]
@@ -233,11 +232,11 @@ fn is_loss(event: &Event) -> bool {
 /// The Raft indexes from the last loss of a node, if it is recent, until that node's return.
 fn last_loss(events: &Events, now: UnixMillis) -> Option<Range<u64>> {
     let window = u64::try_from(AFTERMATH.as_millis()).unwrap_or(u64::MAX);
-    let mut recent = events
+    let loss = events
         .iter()
         .rev()
-        .take_while(|event| now - event.time <= Duration::from_millis(window));
-    let loss = recent.find(|event| is_loss(event))?;
+        .take_while(|event| now - event.time <= Duration::from_millis(window))
+        .find(|event| is_loss(event))?;
     let later = events
         .iter()
         .rev()

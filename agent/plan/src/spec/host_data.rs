@@ -93,26 +93,26 @@ impl Spec {
 
     /// The host paths in which the service keeps data.
     pub fn host_directories(&self) -> Vec<&str> {
-        let paths = self
-            .unmarked_mounts()
+        self.unmarked_mounts()
             .filter_map(|mount| match mount.kind() {
                 "bind" => Some(mount.source()),
                 _ => bound_path(mount),
-            });
-        paths.filter(|path| !belongs_to_node(path)).collect()
+            })
+            .filter(|path| !belongs_to_node(path))
+            .collect()
     }
 
     /// Whether the service keeps data in one of these host directories, or reads files in one.
     pub fn uses_any_directory(&self, directories: &[impl AsRef<Path>]) -> bool {
-        let read = self
-            .mounts()
-            .filter(|mount| mount.kind() == "bind" && mount.is_read_only());
-        let mut used = read.map(MountView::source).chain(self.host_directories());
-        used.any(|path| {
-            directories
-                .iter()
-                .any(|directory| Path::new(path).starts_with(directory))
-        })
+        self.mounts()
+            .filter(|mount| mount.kind() == "bind" && mount.is_read_only())
+            .map(MountView::source)
+            .chain(self.host_directories())
+            .any(|path| {
+                directories
+                    .iter()
+                    .any(|directory| Path::new(path).starts_with(directory))
+            })
     }
 }
 

@@ -21,12 +21,14 @@ pub struct Needs {
 impl Needs {
     pub fn of(spec: &Spec) -> Self {
         let task = spec.template();
-        let on_host = spec.ports().filter(|port| port.is_host_mode());
-        let host_ports = on_host.filter_map(|port| {
-            let number = port.published().filter(|number| *number > 0)?;
-            let protocol = port.protocol().filter(|protocol| !protocol.is_empty());
-            Some(format!("{number}/{}", protocol.unwrap_or("tcp")))
-        });
+        let host_ports = spec
+            .ports()
+            .filter(|port| port.is_host_mode())
+            .filter_map(|port| {
+                let number = port.published().filter(|number| *number > 0)?;
+                let protocol = port.protocol().filter(|protocol| !protocol.is_empty());
+                Some(format!("{number}/{}", protocol.unwrap_or("tcp")))
+            });
         Self {
             memory: task.reservations().memory(),
             nano_cpus: task.reservations().nano_cpus(),

@@ -53,8 +53,11 @@ impl Spec {
     pub fn set_pin(&mut self, volume: &str, text: Option<&str>) {
         let present = self.constraints();
         let count = present.len();
-        let others = present.filter(|constraint| pinned_by(constraint) != Some(volume));
-        let wanted: Vec<String> = others.chain(text).map(str::to_owned).collect();
+        let wanted: Vec<String> = present
+            .filter(|constraint| pinned_by(constraint) != Some(volume))
+            .chain(text)
+            .map(str::to_owned)
+            .collect();
         if text.is_some() || wanted.len() < count {
             self.set_constraints(wanted);
         }

@@ -114,8 +114,9 @@ impl Stack {
         });
         let specs = || self.services.values();
         let has_network = |name: &str| {
-            let mut attached = specs().flat_map(|spec| spec.networks());
-            attached.any(|network| network.target() == name)
+            specs()
+                .flat_map(|spec| spec.networks())
+                .any(|network| network.target() == name)
         };
         let has_file = |list: &str, key: &str, name: &str| {
             let mut references = specs().flat_map(|spec| items(&container_spec(spec)[list]));

@@ -60,8 +60,7 @@ impl Spec {
             }
             // Version 0.5.0 may have given a replicated service the constraint too.
             if self.has_constraint(NO_NODE) {
-                let others = self.constraints().filter(|text| *text != NO_NODE);
-                let others: Value = others.collect();
+                let others: Value = self.constraints().filter(|text| *text != NO_NODE).collect();
                 self.set_constraints(others);
             }
         }

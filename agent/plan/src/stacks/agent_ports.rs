@@ -74,12 +74,13 @@ impl UsedPorts<'_> {
 
     /// The listeners on these nodes, each with its node's host name.
     fn listeners<'n>(&self, nodes: impl Iterator<Item = &'n Node>) -> Vec<(&'n str, Listener)> {
-        let on_each = nodes.flat_map(|node| {
-            let name = node.hostname();
-            let listeners = self.listeners_on(node).into_iter();
-            listeners.map(move |listener| (name, listener))
-        });
-        on_each.collect()
+        nodes
+            .flat_map(|node| {
+                let name = node.hostname();
+                let listeners = self.listeners_on(node).into_iter();
+                listeners.map(move |listener| (name, listener))
+            })
+            .collect()
     }
 
     fn listeners_on(&self, node: &Node) -> Vec<Listener> {
@@ -134,10 +135,10 @@ pub fn allowed_nodes<'n>(spec: &Spec, nodes: &'n [Node]) -> Vec<&'n Node> {
         pinned_by(constraint).is_none() || nodes.iter().any(|node| node.meets(constraint))
     };
     let constraints: Vec<&str> = constraints.filter(is_decided).collect();
-    let allowed = nodes
+    nodes
         .iter()
-        .filter(|node| constraints.iter().all(|constraint| node.meets(constraint)));
-    allowed.collect()
+        .filter(|node| constraints.iter().all(|constraint| node.meets(constraint)))
+        .collect()
 }
 
 /// Lists the names of nodes for a message, such as `s1, s2, s3 and 4 more`.

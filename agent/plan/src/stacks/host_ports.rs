@@ -9,8 +9,11 @@ use crate::spec::views::PortView;
 
 /// Warns of the ports that a deploy publishes only on the nodes of their tasks, which the address does not follow.
 pub fn closed_ports(address: Ipv4Addr, stack: &Stack, plan: &StackPlan) -> Vec<StackProblem> {
-    let written = plan.services.iter().filter(|service| service.is_written());
-    let specs = written.filter_map(|service| Some(stack.services.get(&service.name)?));
+    let specs = plan
+        .services
+        .iter()
+        .filter(|service| service.is_written())
+        .filter_map(|service| Some(stack.services.get(&service.name)?));
     let closed = specs.filter(|spec| !spec.is_global() && spec.ports().any(PortView::is_host_mode));
     let warnings = closed.map(|spec| {
         let what = format!(

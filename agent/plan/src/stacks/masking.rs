@@ -198,8 +198,11 @@ impl<'s> Source<'s> {
     fn is_readable_elsewhere(&self, text: &str) -> bool {
         let images = self.values.iter().filter(|value| value.key == ["image"]);
         let images = images.filter_map(|value| value.to.as_deref());
-        let specs = self.stack.iter().flat_map(|stack| stack.services.values());
-        let hosts = specs.filter_map(|spec| spec.find_label("swarmer.host"));
+        let hosts = self
+            .stack
+            .iter()
+            .flat_map(|stack| stack.services.values())
+            .filter_map(|spec| spec.find_label("swarmer.host"));
         let mut urls = hosts
             .flat_map(|hosts| hosts.split([' ', ',']))
             .map(|place| format!("https://{place}/"));

@@ -75,9 +75,10 @@ impl<'n> Networks<'n> {
             let name = NetworkView(network).name();
             let keys = network_differences(network, stack.networks.get(name)?);
             let specs = services.iter().map(|service| service.spec());
-            let users =
-                specs.filter(|spec| spec.networks().any(|network| network.target() == name));
-            let users = users.map(Spec::name).collect();
+            let users = specs
+                .filter(|spec| spec.networks().any(|network| network.target() == name))
+                .map(Spec::name)
+                .collect();
             (!keys.is_empty()).then_some((network, keys, users))
         })
     }
@@ -137,11 +138,11 @@ pub struct PresentVolume<'v> {
 
 /// The mounts of the volumes that a stack declares, each with its service.
 pub fn declared_mounts(stack: &Stack) -> impl Iterator<Item = (&str, MountView<'_>)> {
-    let mounts = stack
+    stack
         .services
         .iter()
-        .flat_map(|(name, spec)| spec.mounts().map(move |mount| (name.as_str(), mount)));
-    mounts.filter(|(_, mount)| mount.has_label(STACK_LABEL))
+        .flat_map(|(name, spec)| spec.mounts().map(move |mount| (name.as_str(), mount)))
+        .filter(|(_, mount)| mount.has_label(STACK_LABEL))
 }
 
 /// The external volumes that the stack begins to mount. `present` has the specifications of its services in the Swarm.
@@ -149,11 +150,16 @@ pub fn new_external_volumes<'s>(
     stack: &'s Stack,
     present: &BTreeMap<String, Spec>,
 ) -> BTreeSet<&'s str> {
-    let mounts = (stack.services.values()).flat_map(|spec| spec.mounts());
-    let external = mounts.filter(|mount| mount.kind() == "volume" && !mount.has_label(STACK_LABEL));
+    let external = stack
+        .services
+        .values()
+        .flat_map(|spec| spec.mounts())
+        .filter(|mount| mount.kind() == "volume" && !mount.has_label(STACK_LABEL));
     let is_mounted = |name: &str| {
-        let mut mounts = present.values().flat_map(|spec| spec.mounts());
-        mounts.any(|mount| mount.source() == name)
+        present
+            .values()
+            .flat_map(|spec| spec.mounts())
+            .any(|mount| mount.source() == name)
     };
     // Swarm expands a template for each task.
     let names = external.map(MountView::source);
@@ -207,8 +213,9 @@ pub fn volume_problems(
 
 /// Finds the local volumes to which a service of this stack would begin to write beside a service of another one.
 pub fn other_writers(stack: &Stack, services: &[Service]) -> Vec<StackProblem> {
-    let specs = services.iter().map(Service::spec);
-    let present: Vec<_> = specs
+    let present: Vec<_> = services
+        .iter()
+        .map(Service::spec)
         .map(|spec| ServiceVolumes::of(spec.name(), spec))
         .collect();
     let (own, others): (Vec<_>, Vec<_>) = present

@@ -58,9 +58,10 @@ pub fn retired<'t>(service: &Service, tasks: impl IntoIterator<Item = &'t Task>)
     }
     let count = task_count(spec)?;
     let run = run_of(service.job_status());
-    let tasks = tasks.into_iter().filter(|task| run_of(task) == run);
-    let (completed, others): (Vec<_>, Vec<_>) =
-        tasks.partition(|task| task.state() == TaskState::Complete);
+    let (completed, others): (Vec<_>, Vec<_>) = tasks
+        .into_iter()
+        .filter(|task| run_of(task) == run)
+        .partition(|task| task.state() == TaskState::Complete);
     let has_failed = !others.is_empty() && !others.iter().any(|task| task.is_wanted());
     let label = if completed.len() as u64 >= count {
         completed.into_iter().map(end).max()?.to_string()
@@ -91,11 +92,15 @@ pub fn retired_after_restore(
 
 /// Rule D7: the names of the failed jobs that are not retired yet.
 pub fn failed(present: &Observation) -> Vec<&str> {
-    let failed = present.services.iter().filter(|service| {
-        let tasks = present.tasks_of(service).map(|observed| observed.task);
-        retired(service, tasks).is_some_and(|spec| spec.failed_run().is_some())
-    });
-    failed.map(|service| service.name()).collect()
+    present
+        .services
+        .iter()
+        .filter(|service| {
+            let tasks = present.tasks_of(service).map(|observed| observed.task);
+            retired(service, tasks).is_some_and(|spec| spec.failed_run().is_some())
+        })
+        .map(|service| service.name())
+        .collect()
 }
 
 /// Runs before the stack is compared with the Swarm, so that the retirement of a job is no change.

@@ -35,8 +35,8 @@ pub fn is_same_version(one: &Stack, other: &Stack) -> bool {
 
 /// The named volumes that a service keeps data in.
 pub fn volumes(spec: &Spec) -> impl Iterator<Item = &str> {
-    let volumes = spec.mounts().filter(|mount| mount.is_volume());
-    volumes
+    spec.mounts()
+        .filter(|mount| mount.is_volume())
         .map(MountView::source)
         .filter(|name| !name.is_empty())
 }
@@ -64,8 +64,10 @@ pub fn irreversible(stack: &Stack, written: &[&str]) -> Vec<String> {
 /// with another. `present`: the specifications that ran last, by name.
 pub fn abandoned_data(target: &Stack, present: &BTreeMap<String, Spec>) -> Option<StackProblem> {
     fn data(spec: Option<&Spec>) -> BTreeSet<&str> {
-        let mounts = spec.into_iter().flat_map(Spec::data_mounts);
-        mounts.map(MountView::source).collect()
+        spec.into_iter()
+            .flat_map(Spec::data_mounts)
+            .map(MountView::source)
+            .collect()
     }
     let mut exchanges = Vec::new();
     let mut coming = BTreeSet::new();

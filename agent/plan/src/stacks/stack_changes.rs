@@ -91,11 +91,12 @@ impl StackPlan {
                 .iter()
                 .any(|service| service.name == *name && service.act == Act::Keep)
         };
-        let unplaced = self.problems.iter_mut().filter(|problem| {
-            problem.code == ProblemCode::PlacementUnmet
-                && problem.service.as_ref().is_some_and(is_kept)
-        });
-        unplaced
+        self.problems
+            .iter_mut()
+            .filter(|problem| {
+                problem.code == ProblemCode::PlacementUnmet
+                    && problem.service.as_ref().is_some_and(is_kept)
+            })
             .filter_map(|problem| {
                 problem.severity = ProblemSeverity::Warning;
                 problem.service.clone()

@@ -79,8 +79,12 @@ pub fn steps(state: &State, listed: &[Node]) -> Result<Vec<Step>, RecordError> {
         let Some(node) = swarm_node(member.id) else {
             continue;
         };
-        let labels = node.labels().as_object().into_iter().flatten();
-        let labels = labels.filter(|(key, _)| !key.starts_with(&label("")));
+        let labels = node
+            .labels()
+            .as_object()
+            .into_iter()
+            .flatten()
+            .filter(|(key, _)| !key.starts_with(&label("")));
         let saved = state.find(NODE_SETTINGS.named(&member.id.to_string()))?;
         let before = saved.clone().unwrap_or_default();
         let is_leaving = member.status == MemberStatus::Leaving;

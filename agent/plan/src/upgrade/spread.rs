@@ -6,9 +6,12 @@ use crate::spec::{Service, Spec};
 /// The names of those that may, of Docker's own list: replicated ones that keep nothing on their node, and of
 /// which an instance runs all the time.
 pub fn may_spread(services: &[Service]) -> Vec<String> {
-    let specs = services.iter().map(|service| service.spec());
-    let specs = specs.filter(|spec| !keeps_data(*spec) && stays_up(*spec));
-    let mut names: Vec<String> = specs.map(|spec| spec.name().to_owned()).collect();
+    let mut names: Vec<String> = services
+        .iter()
+        .map(|service| service.spec())
+        .filter(|spec| !keeps_data(*spec) && stays_up(*spec))
+        .map(|spec| spec.name().to_owned())
+        .collect();
     names.sort();
     names
 }

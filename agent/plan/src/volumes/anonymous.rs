@@ -26,20 +26,22 @@ pub fn declared_volumes(config: &Value) -> BTreeSet<String> {
 
 /// The services whose anonymous volumes matter. A job's are only scratch space.
 fn long_running(stack: &Stack) -> impl Iterator<Item = (&String, &Spec)> {
-    let services = stack.services.iter();
-    services
+    stack
+        .services
+        .iter()
         .filter(|(name, spec)| !ServiceVolumes::of(name, spec).is_job && !spec.is_job_template())
 }
 
 /// The images whose `VOLUME` paths [`anonymous_volume_problems`] needs.
 pub fn images_to_inspect(stack: &Stack) -> BTreeSet<String> {
-    let images = long_running(stack).map(|(_, spec)| spec.image().to_owned());
-    images.collect()
+    long_running(stack)
+        .map(|(_, spec)| spec.image().to_owned())
+        .collect()
 }
 
 fn mount_at<'s>(spec: &'s Spec, path: &str) -> Option<MountView<'s>> {
-    let mut mounts = spec.mounts();
-    mounts.find(|mount| normalized(mount.target()) == path)
+    spec.mounts()
+        .find(|mount| normalized(mount.target()) == path)
 }
 
 fn is_anonymous(mount: MountView) -> bool {
@@ -57,8 +59,10 @@ fn is_unnamed(spec: &Spec, path: &str) -> bool {
 
 /// The paths at which a service gets anonymous volumes. An image that is not in `images` counts as having no `VOLUME`.
 fn anonymous_paths(spec: &Spec, images: &ImageVolumes) -> BTreeSet<String> {
-    let in_file = spec.mounts().filter(|mount| is_anonymous(*mount));
-    let in_file = in_file.map(|mount| normalized(mount.target()));
+    let in_file = spec
+        .mounts()
+        .filter(|mount| is_anonymous(*mount))
+        .map(|mount| normalized(mount.target()));
     let declared = images.get(spec.image()).into_iter().flatten();
     let paths = in_file.chain(declared.cloned());
     paths.filter(|path| is_unnamed(spec, path)).collect()
@@ -80,9 +84,12 @@ fn gets_new_tasks(plan: &StackPlan, name: &str) -> bool {
 /// Appends a mount, and removes another one at its path.
 fn set_mount(spec: &mut Spec, mount: Value) {
     let path = normalized(MountView(&mount).target());
-    let others = spec.mounts();
-    let others = others.filter(|other| normalized(other.target()) != path);
-    let mounts: Vec<Value> = others.map(|other| other.0.clone()).chain([mount]).collect();
+    let mounts: Vec<Value> = spec
+        .mounts()
+        .filter(|other| normalized(other.target()) != path)
+        .map(|other| other.0.clone())
+        .chain([mount])
+        .collect();
     spec["TaskTemplate"]["ContainerSpec"]["Mounts"] = mounts.into();
 }
 
@@ -101,8 +108,7 @@ impl GeneratedVolumes {
     /// `present`: the specifications of the stack's services in the Swarm.
     pub fn keep(&self, stack: &mut Stack, present: &BTreeMap<String, Spec>) {
         for (name, spec) in &mut stack.services {
-            let before = present.get(name).into_iter();
-            for mount in before.flat_map(|spec| spec.mounts()) {
+            for mount in present.get(name).into_iter().flat_map(|spec| spec.mounts()) {
                 let path = normalized(mount.target());
                 let is_generated = mount.source() == self.name_of(&stack.name, name, &path);
                 if is_generated && is_unnamed(spec, &path) {
@@ -156,8 +162,9 @@ pub fn lost_with_task(spec: &Spec, with_files: &[ImmovableMount]) -> Vec<Risk> {
     let name = spec.name();
     let is_single = ServiceVolumes::of(name, spec).replicas == Some(1);
     let paths = paths_with_files(name, with_files).into_iter();
-    let lost = paths.filter(|path| is_single && !spec.is_marked(path, CACHE_LABEL));
-    lost.map(|path| Risk::new(ProblemCode::AnonymousDataLost, describe_loss(name, &path)))
+    paths
+        .filter(|path| is_single && !spec.is_marked(path, CACHE_LABEL))
+        .map(|path| Risk::new(ProblemCode::AnonymousDataLost, describe_loss(name, &path)))
         .collect()
 }
 

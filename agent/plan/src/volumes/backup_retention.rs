@@ -125,8 +125,10 @@ pub(super) fn hold(held: &mut Vec<Shrinkage>, new: &Shrinkage) {
         old.is_from_lost_cluster || (old.backup, &old.volume) != (new.backup, &new.volume)
     });
     let limited = held.iter().filter(|old| !old.is_from_lost_cluster);
-    let others = limited.map(|old| old.backup);
-    let others: BTreeSet<UnixMillis> = others.filter(|time| *time != new.backup).collect();
+    let others: BTreeSet<UnixMillis> = limited
+        .map(|old| old.backup)
+        .filter(|time| *time != new.backup)
+        .collect();
     if others.len() >= MOST_HELD {
         held.retain(|old| old.is_from_lost_cluster || Some(&old.backup) != others.last());
     }
@@ -154,10 +156,12 @@ pub fn kept(backups: &[Backup], retention: Retention, short: bool) -> Vec<Backup
     let (most, last) = if short { (2, 1) } else { (MOST_KEPT, 4) };
     let now = backups.last().map_or_default(|newest| newest.time);
     let newest = || backups.iter().rev();
-    let asked = newest().filter(|copy| copy.asked && !copy.before_deploy);
-    let asked = asked.filter(|copy| now - copy.time < Duration::from_hours(24));
-    let of_deploys = newest().filter(|copy| copy.before_deploy);
-    let of_deploys = of_deploys.filter(|copy| now - copy.time < Duration::from_hours(7 * 24));
+    let asked = newest()
+        .filter(|copy| copy.asked && !copy.before_deploy)
+        .filter(|copy| now - copy.time < Duration::from_hours(24));
+    let of_deploys = newest()
+        .filter(|copy| copy.before_deploy)
+        .filter(|copy| now - copy.time < Duration::from_hours(7 * 24));
     let recent = newest().take(last).chain(asked.take(last));
     let recent = recent.chain(of_deploys.take(last));
     let mut staying: BTreeSet<_> = recent.map(|copy| &copy.snapshot).collect();

@@ -30,8 +30,9 @@ pub fn hold_on(spec: &mut Spec, host: &str) -> bool {
     if names_a_node(spec) {
         return false;
     }
-    let constraints = spec.constraints().map(str::to_owned);
-    let constraints: Vec<String> = constraints
+    let constraints: Vec<String> = spec
+        .constraints()
+        .map(str::to_owned)
         .chain([format!("node.hostname == {host}")])
         .collect();
     spec.set_constraints(constraints);
@@ -74,9 +75,9 @@ pub fn due_holds(present: &Observation) -> Vec<(&str, &str)> {
 /// The services that write to a host directory which `spec` uses, each with its node.
 fn writers_for<'o>(present: &'o Observation, spec: &Spec) -> Vec<(&'o str, &'o str)> {
     let services = present.services.iter();
-    let writers =
-        services.filter(|service| spec.uses_any_directory(&service.spec().host_directories()));
-    let placed = writers.filter_map(|service| Some((service.name(), host_of(present, service)?)));
+    let placed = services
+        .filter(|service| spec.uses_any_directory(&service.spec().host_directories()))
+        .filter_map(|service| Some((service.name(), host_of(present, service)?)));
     placed.collect()
 }
 
@@ -89,8 +90,10 @@ fn on_one_node<'w>(writers: &[(&'w str, &'w str)]) -> Option<(&'w str, &'w str)>
 }
 
 fn node_named<'o>(present: &'o Observation, host: &str) -> Option<&'o Node> {
-    let mut nodes = present.nodes.iter();
-    nodes.find(|node| node.hostname().eq_ignore_ascii_case(host))
+    present
+        .nodes
+        .iter()
+        .find(|node| node.hostname().eq_ignore_ascii_case(host))
 }
 
 /// The node that a service is bound to, or else the one on which its only replica has run last.
@@ -180,9 +183,12 @@ impl HostHolds<'_> {
             return None;
         }
         let present = writers_for(self.present, spec);
-        let known = self.known.by_stack.values().flatten();
-        let known = known.filter(|data| spec.uses_any_directory(&data.paths));
-        let known: Vec<(&str, &str)> = known
+        let known: Vec<(&str, &str)> = self
+            .known
+            .by_stack
+            .values()
+            .flatten()
+            .filter(|data| spec.uses_any_directory(&data.paths))
             .filter_map(|data| Some((data.service.as_str(), data.host.as_deref()?)))
             .collect();
         let volumes = ServiceVolumes::of(name, spec);

@@ -19,8 +19,10 @@ fn data_mounts(spec: &Spec) -> impl Iterator<Item = MountView<'_>> {
 }
 
 fn sources<'s>(specs: impl Iterator<Item = &'s Spec>) -> BTreeSet<&'s str> {
-    let mounts = specs.flat_map(|spec| spec.mounts());
-    mounts.map(MountView::source).collect()
+    specs
+        .flat_map(|spec| spec.mounts())
+        .map(MountView::source)
+        .collect()
 }
 
 /// The risks of mounting new data where the stack has had other data, which no service keeps. `is_checked` exempts a

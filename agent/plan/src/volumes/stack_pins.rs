@@ -140,8 +140,10 @@ impl StackPins<'_> {
         });
         unconstrained.is_some_and(|present| {
             let used = Tasks::of(present, &self.present.tasks).nodes;
-            let mut nodes = self.present.nodes.iter();
-            nodes.any(|node| used.contains(node.id()) && !node.has_label(label(volume)))
+            self.present
+                .nodes
+                .iter()
+                .any(|node| used.contains(node.id()) && !node.has_label(label(volume)))
         })
     }
 

@@ -201,8 +201,10 @@ impl<'a> VolumesInput<'a> {
             );
         }
         services.into_iter().find_map(|service| {
-            let mut all = service.constraints.iter();
-            let unmet = all.find(|constraint| !node.swarm.meets(constraint))?;
+            let unmet = service
+                .constraints
+                .iter()
+                .find(|constraint| !node.swarm.meets(constraint))?;
             Some(format!(
                 "{name} does not meet the constraint `{unmet}` of {}",
                 service.name

@@ -73,8 +73,11 @@ impl StackClient {
     /// Waits for the deploy's result, or with `--detach` only for its start, and prints `success` or the plan.
     pub(crate) async fn finish(&self, plan: &StackPlan, success: &str) -> Result<(), Failure> {
         let name = &self.stack.name;
-        let problems = plan.problems.iter();
-        for problem in problems.filter(|problem| problem.code == ProblemCode::ImageNotCopied) {
+        for problem in plan
+            .problems
+            .iter()
+            .filter(|problem| problem.code == ProblemCode::ImageNotCopied)
+        {
             output::note(&format!("warning: {}", clean(&problem.what)));
         }
         let reached = match plan.number {

@@ -182,8 +182,10 @@ fn overviews(
     let statuses = statuses(services, tasks, &names(nodes));
     let nodes = node_states(nodes, members);
     let tasks = TasksByService::new(tasks);
-    let by_name = services.iter().map(|service| (service.name(), service));
-    let by_name: HashMap<&str, &Service> = by_name.collect();
+    let by_name: HashMap<&str, &Service> = services
+        .iter()
+        .map(|service| (service.name(), service))
+        .collect();
     let overviews = statuses.into_iter().filter_map(|status| {
         let found = *by_name.get(status.name.as_str())?;
         // The runs of a scheduled job are shown as part of that job.

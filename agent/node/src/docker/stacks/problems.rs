@@ -76,10 +76,9 @@ pub(in crate::docker) fn problems(
     let notes = of_volumes
         .chain(stack.notes.clone())
         .map(|what| StackProblem::warning(ProblemCode::StackNote, what));
-    let fails = fails
-        .into_iter()
-        .map(|what| StackProblem::failure(ProblemCode::StackInvalid, what));
     let all = fails
+        .into_iter()
+        .map(|what| StackProblem::failure(ProblemCode::StackInvalid, what))
         .chain(late_ports(stack, found))
         .chain(found.networks_of(stack).problems(options.strictness()))
         .chain(other_writers(stack, &found.services))
@@ -127,8 +126,9 @@ fn late_ports(stack: &Stack, found: &Found) -> Vec<StackProblem> {
 
 /// What it publishes, and whether only on the nodes that run it: then the scheduler keeps services apart.
 fn wanted_ports(spec: &Spec) -> Vec<(PublishedPort, bool)> {
-    let ports = spec.ports();
-    let ports = ports.filter_map(|port| Some((published(port)?, port.is_host_mode())));
+    let ports = spec
+        .ports()
+        .filter_map(|port| Some((published(port)?, port.is_host_mode())));
     ports.collect()
 }
 
@@ -139,9 +139,13 @@ pub(in crate::docker) fn ports(spec: &Spec) -> Vec<PublishedPort> {
 
 /// Swarm starts a task only where the memory that it reserves is free.
 fn memory(stack: &Stack, found: &Found) -> Option<StackProblem> {
-    let active = found.nodes.iter().filter(|node| node.is_schedulable());
-    let sizes = active.map(|node| node.resources().memory());
-    let sizes: Vec<u64> = sizes.filter(|size| *size > 0).collect();
+    let sizes: Vec<u64> = found
+        .nodes
+        .iter()
+        .filter(|node| node.is_schedulable())
+        .map(|node| node.resources().memory())
+        .filter(|size| *size > 0)
+        .collect();
     let reserved = |spec: &Spec| {
         let count = spec.replicas_or_one().unwrap_or(sizes.len() as u64);
         spec.template()
@@ -150,8 +154,11 @@ fn memory(stack: &Stack, found: &Found) -> Option<StackProblem> {
             .saturating_mul(count)
     };
     let others = found.services.iter().map(Service::spec);
-    let others = others.filter(|spec| !stack.services.contains_key(spec.name()));
-    let needed: u64 = others.chain(stack.services.values()).map(reserved).sum();
+    let needed: u64 = others
+        .filter(|spec| !stack.services.contains_key(spec.name()))
+        .chain(stack.services.values())
+        .map(reserved)
+        .sum();
     let has: u64 = sizes.iter().sum();
     let own: u64 = stack.services.values().map(reserved).sum();
     let mib = |bytes: u64| bytes / (1024 * 1024);

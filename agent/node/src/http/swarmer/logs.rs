@@ -44,10 +44,11 @@ pub(crate) async fn of_stack(api: Api, request: Request) -> Outcome {
     api.check_stack(&request, stack).await?;
     api.parts().manager()?;
     let all = api.parts().swarm_services().await.unwrap_or_default();
-    let own = all
+    let services: BTreeMap<_, _> = all
         .iter()
-        .filter(|service| stack_of(service.spec()) == Some(stack));
-    let services: BTreeMap<_, _> = own.map(|service| (service.id(), service.name())).collect();
+        .filter(|service| stack_of(service.spec()) == Some(stack))
+        .map(|service| (service.id(), service.name()))
+        .collect();
     if services.is_empty() {
         Err(Problem::Missing(format!(
             "the Swarm lists no service of the stack {stack:?}"

@@ -83,8 +83,9 @@ fn is_own_file(file: &str, run: &str) -> bool {
 pub fn own_files(run: &Spec) -> Vec<String> {
     let paths = FILES.iter().flat_map(|(list, key, _, path)| {
         let names = items(&container_spec(run)[list]).map(move |reference| string(&reference[key]));
-        let own = names.filter(|name| is_own_file(name, run.name()));
-        own.map(move |name| format!("/{path}/{name}"))
+        names
+            .filter(|name| is_own_file(name, run.name()))
+            .map(move |name| format!("/{path}/{name}"))
     });
     paths.collect()
 }

@@ -50,8 +50,10 @@ pub(crate) fn metadata_of(spec: &Spec) -> impl Iterator<Item = (&str, &str)> {
 
 /// The service's names in Docker and in the catalog.
 pub(crate) fn claimed_names(spec: &Spec) -> impl Iterator<Item = &str> {
-    let given = given_names(metadata_of(spec)).filter(|(key, _)| *key == "name");
-    given.map(|(_, name)| name).chain([spec.name()])
+    given_names(metadata_of(spec))
+        .filter(|(key, _)| *key == "name")
+        .map(|(_, name)| name)
+        .chain([spec.name()])
 }
 
 /// The variables or labels that set a service's name or ID, for any port. Each has the key `name` or `id`.

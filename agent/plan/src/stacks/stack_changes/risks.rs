@@ -42,9 +42,11 @@ impl StackPlan {
     }
 
     pub fn risks(&self) -> Vec<Risk> {
-        let risks = self.problems.iter().filter(|problem| problem.is_risk());
-        let risks = risks.map(|problem| Risk::new(problem.code.clone(), &problem.what));
-        risks.collect()
+        self.problems
+            .iter()
+            .filter(|problem| problem.is_risk())
+            .map(|problem| Risk::new(problem.code.clone(), &problem.what))
+            .collect()
     }
 
     pub fn warnings(&self) -> impl Iterator<Item = &StackProblem> {
@@ -66,8 +68,11 @@ impl StackPlan {
             };
             has_effect.then(|| json!([service.name, service.act, keys]))
         });
-        let risks = self.problems.iter().filter(|problem| problem.is_risk());
-        let risks = risks.map(|risk| json!([risk.code, risk.service, risk.subject]));
+        let risks = self
+            .problems
+            .iter()
+            .filter(|problem| problem.is_risk())
+            .map(|risk| json!([risk.code, risk.service, risk.subject]));
         let effects = json!([newest_deploy, Vec::from_iter(services.chain(risks))]);
         self.id = Some(format!("{:016x}", checksum(effects.to_string())));
     }

@@ -35,13 +35,14 @@ pub fn crowded<'l>(
         if service.obstacle.is_some() || service.update != UpdateState::Settled {
             return None;
         }
-        let others = nodes.iter();
-        let others = others.filter(|node| node.is_schedulable() && node.id() != first.node_id());
-        let others = others.map(|node| SwarmNode {
-            id: node.id().to_owned(),
-            inspect: node.clone(),
-            ..SwarmNode::default()
-        });
+        let others = nodes
+            .iter()
+            .filter(|node| node.is_schedulable() && node.id() != first.node_id())
+            .map(|node| SwarmNode {
+                id: node.id().to_owned(),
+                inspect: node.clone(),
+                ..SwarmNode::default()
+            });
         let others: Vec<SwarmNode> = others.collect();
         let load: Vec<WantedTask> = wanted()
             .map(|task| WantedTask::read(task, None, false))

@@ -21,10 +21,10 @@ impl Watcher {
         for what in obstacles {
             self.since.entry(what.clone()).or_insert(now);
         }
-        let late = self
-            .since
+        self.since
             .iter()
-            .filter(|(_, since)| now - **since >= BRIEFLY);
-        late.map(|(what, _)| what.clone()).collect()
+            .filter(|(_, since)| now - **since >= BRIEFLY)
+            .map(|(what, _)| what.clone())
+            .collect()
     }
 }

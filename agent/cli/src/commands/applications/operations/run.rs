@@ -110,8 +110,11 @@ pub(crate) async fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<
         is_copying_in: Cell::new(false),
     };
     // With --from-project, only the deployed service has the restore's label.
-    let mut deployed = services.all.iter().map(Service::spec);
-    let deployed = deployed.find(|spec| spec.name() == service.name());
+    let deployed = services
+        .all
+        .iter()
+        .map(Service::spec)
+        .find(|spec| spec.name() == service.name());
     let mut risks = Vec::from_iter(deployed.and_then(start_check::missing_data));
     risks.extend(command.runner.plan.risk());
     if !risks.is_empty() && !arguments.yes.is_given() {

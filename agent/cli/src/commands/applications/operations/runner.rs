@@ -45,8 +45,10 @@ impl Placement {
             .filter(|candidate| *candidate == name(service));
         let tasks = services.tasks(&Vec::from_iter(deployed)).await?;
         let nodes: Vec<Node> = services.engines.list("/nodes").await?;
-        let active = nodes.iter().filter(|node| node.is_active());
-        let active = active.map(|node| node.id().to_owned());
+        let active = nodes
+            .iter()
+            .filter(|node| node.is_active())
+            .map(|node| node.id().to_owned());
         Ok(Self {
             tasks,
             usable_nodes: active.filter(|id| services.is_reachable(id)).collect(),

@@ -44,8 +44,8 @@ struct Stat {
 /// Whether a path in the service's containers is in a volume or a directory of the host.
 pub(super) fn is_mounted(spec: &Spec, path: &str) -> bool {
     let path = Path::new("/").join(path);
-    let mut mounts = spec.mounts();
-    mounts.any(|mount| !mount.source().is_empty() && path.starts_with(mount.target()))
+    spec.mounts()
+        .any(|mount| !mount.source().is_empty() && path.starts_with(mount.target()))
 }
 
 fn failed(error: impl std::fmt::Display) -> Failure {

@@ -68,9 +68,9 @@ pub(super) fn find(
     request: &UpRequest,
     plan: &StackPlan,
 ) -> Vec<StackProblem> {
-    let inputs = changed_inputs(session, request, plan).into_iter();
-    let inputs = inputs.map(|what| StackProblem::warning(ProblemCode::InputsChanged, what));
-    inputs
+    changed_inputs(session, request, plan)
+        .into_iter()
+        .map(|what| StackProblem::warning(ProblemCode::InputsChanged, what))
         .chain(replaced_volumes(session, translation))
         .collect()
 }

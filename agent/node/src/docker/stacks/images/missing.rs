@@ -31,11 +31,12 @@ fn spec_with_missing_image<'s>(problem: &StackProblem, stack: &'s Stack) -> Opti
 
 /// The images that the plan reports as missing from their registries.
 pub fn images(plan: &StackPlan, stack: &Stack) -> Vec<String> {
-    let specs = plan
+    let images: BTreeSet<&str> = plan
         .problems
         .iter()
-        .filter_map(|problem| spec_with_missing_image(problem, stack));
-    let images: BTreeSet<&str> = specs.map(|spec| spec.image()).collect();
+        .filter_map(|problem| spec_with_missing_image(problem, stack))
+        .map(|spec| spec.image())
+        .collect();
     images.into_iter().map(str::to_owned).collect()
 }
 
@@ -55,10 +56,10 @@ pub fn refuse_unavailable(
         let image = spec.image();
         let eligible = eligible_nodes(spec, nodes);
         let [having, lacking, unknown] = [Some(true), Some(false), None].map(|answer| {
-            let nodes = eligible
+            let names = eligible
                 .iter()
-                .filter(|node| has_image(node.id(), image) == answer);
-            let names = nodes.map(|node| node.hostname());
+                .filter(|node| has_image(node.id(), image) == answer)
+                .map(|node| node.hostname());
             node_list(&names.collect())
         });
         let mut planned = plan.services.iter();

@@ -82,11 +82,13 @@ impl Reader<'_> {
         all.retain(|service| {
             self.arguments.project.name.is_none() || service.stack == self.project
         });
-        let listed = all.into_iter().map(|service| {
-            let labels = json!({ STACK_LABEL: service.stack, CRON_LABEL: service.schedule });
-            Service(json!({ "Spec": { "Name": service.status.name, "Labels": labels } }))
-        });
-        Ok(listed.collect())
+        Ok(all
+            .into_iter()
+            .map(|service| {
+                let labels = json!({ STACK_LABEL: service.stack, CRON_LABEL: service.schedule });
+                Service(json!({ "Spec": { "Name": service.status.name, "Labels": labels } }))
+            })
+            .collect())
     }
 
     /// Returns the lines that no earlier call has returned, oldest first.

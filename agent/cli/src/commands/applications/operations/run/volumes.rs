@@ -103,8 +103,10 @@ impl Volumes<'_> {
     /// The options with which a service mounts this volume, if it is a cache or has a driver, such as NFS.
     fn options_for_any_node(&self, volume: &str) -> Option<&Value> {
         self.services.all.iter().find_map(|service| {
-            let mut mounts = service.spec().mounts();
-            let mount = mounts.find(|mount| mount.is_volume() && mount.source() == volume)?;
+            let mount = service
+                .spec()
+                .mounts()
+                .find(|mount| mount.is_volume() && mount.source() == volume)?;
             let local = ServiceVolumes::of("", service.spec());
             (!local.mounts.contains(volume) || local.caches.contains(volume))
                 .then(|| mount.volume_options())
