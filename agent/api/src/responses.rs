@@ -22,25 +22,16 @@ use swarmer_plan::volumes::{Backup, BackupSize, RestoreChoice, Summary};
 pub const NO_LEADER: &str = "No cluster leader";
 /// The code of that response, in the header `X-Swarmer-Error`.
 pub const NO_LEADER_CODE: &str = "no_leader";
-/// The Docker Engine did not answer, or the Swarm is electing a leader.
-pub const DOCKER_UNAVAILABLE_CODE: &str = "docker_unavailable";
-pub const OUTCOME_UNKNOWN_CODE: &str = "outcome_unknown";
-pub const ANSWER_LOST_CODE: &str = "answer_lost";
-pub const NODE_BEHIND_CODE: &str = "node_behind";
+/// The cluster has refused a write.
+pub const REFUSED_CODE: &str = "refused";
+pub const TOO_LARGE_CODE: &str = "too_large";
+/// Stored data is damaged, or has a newer format.
+pub const UNREADABLE_CODE: &str = "unreadable";
 
-/// Whether an error response is caused by an election, a restart or an overload, so that a retry may succeed.
+/// Whether a retry may succeed, as after an election or a restart. A server marks its permanent errors by their code.
 pub fn is_transient(status: u16, code: Option<&str>) -> bool {
-    status == 503
-        || matches!(
-            code,
-            Some(
-                NO_LEADER_CODE
-                    | DOCKER_UNAVAILABLE_CODE
-                    | OUTCOME_UNKNOWN_CODE
-                    | ANSWER_LOST_CODE
-                    | NODE_BEHIND_CODE
-            )
-        )
+    matches!(status, 500 | 503)
+        && !matches!(code, Some(REFUSED_CODE | TOO_LARGE_CODE | UNREADABLE_CODE))
 }
 
 #[derive(Serialize, Deserialize)]

@@ -8,10 +8,7 @@ use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use serde::Serialize;
 use serde_json::json;
-use swarmer_api::responses::{
-    ANSWER_LOST_CODE, DOCKER_UNAVAILABLE_CODE, NO_LEADER_CODE, NODE_BEHIND_CODE,
-    OUTCOME_UNKNOWN_CODE,
-};
+use swarmer_api::responses::{NO_LEADER_CODE, REFUSED_CODE, TOO_LARGE_CODE, UNREADABLE_CODE};
 use swarmer_cluster::store::{HttpReply, StoreError};
 use swarmer_core::model::Refusal;
 use swarmer_plan::risks::{self, NotAccepted};
@@ -158,9 +155,9 @@ pub enum Problem {
     /// 500: the request could not be carried out.
     #[error("{0}")]
     Failed(String),
-    /// 500: Docker is restarting or electing a leader. The request may have changed something.
+    /// 500: stored data cannot be read, so a retry does not help.
     #[error("{0}")]
-    DockerUnavailable(String),
+    Unreadable(String),
     /// 501.
     #[error("{0}")]
     Unsupported(String),
@@ -202,19 +199,19 @@ impl Problem {
             Self::Method { .. } => "method_not_allowed",
             Self::Risks(_) => risks::NOT_ACCEPTED,
             Self::PlanChanged => risks::PLAN_CHANGED,
-            Self::TooLarge(_) | Self::Store(StoreError::TooLarge(_)) => "too_large",
+            Self::TooLarge(_) | Self::Store(StoreError::TooLarge(_)) => TOO_LARGE_CODE,
             Self::Failed(_) | Self::Disk(_) => "failed",
-            Self::DockerUnavailable(_) => DOCKER_UNAVAILABLE_CODE,
+            Self::Unreadable(_) => UNREADABLE_CODE,
             Self::Unsupported(_) => "unsupported",
             Self::Busy => "busy",
             Self::Starting => "starting",
             Self::NoDocker(_) => NO_DOCKER_CODE,
             Self::Refused(Refusal::Full { .. }) => "storage_limit",
-            Self::Refused(Refusal::AnswerLost) => ANSWER_LOST_CODE,
-            Self::Store(StoreError::Unknown(_)) => OUTCOME_UNKNOWN_CODE,
-            Self::Refused(_) => "refused",
+            Self::Refused(Refusal::AnswerLost) => "answer_lost",
+            Self::Store(StoreError::Unknown(_)) => "outcome_unknown",
+            Self::Refused(_) => REFUSED_CODE,
             Self::Store(StoreError::NoLeader) => NO_LEADER_CODE,
-            Self::Store(StoreError::Behind { .. }) => NODE_BEHIND_CODE,
+            Self::Store(StoreError::Behind { .. }) => "node_behind",
         }
     }
 
@@ -230,7 +227,7 @@ impl Problem {
             Self::Busy | Self::Starting | Self::NoDocker(_) => StatusCode::SERVICE_UNAVAILABLE,
             Self::Refused(Refusal::Full { .. }) => StatusCode::INSUFFICIENT_STORAGE,
             Self::Failed(_)
-            | Self::DockerUnavailable(_)
+            | Self::Unreadable(_)
             | Self::Query
             | Self::Refused(_)
             | Self::Store(_)
@@ -294,18 +291,14 @@ mod tests {
     #[test]
     fn clients_retry_only_transient_errors() {
         for (problem, is_retried) in [
-            (
-                Problem::failed("cannot parse the stored stack definition"),
-                false,
-            ),
-            (Problem::failed(StoreError::NoLeader), false),
+            (Problem::Unreadable("a stack definition".into()), false),
             (Problem::bad("invalid request body"), false),
             (StoreError::TooLarge("a record".into()).into(), false),
             (StoreError::NoLeader.into(), true),
             (StoreError::Unknown("timeout".into()).into(), true),
             (StoreError::Behind { wanted: 2, have: 1 }.into(), true),
             (Refusal::AnswerLost.into(), true),
-            (Problem::DockerUnavailable("no answer".into()), true),
+            (Problem::failed("Docker does not answer"), true),
             (Problem::Starting, true),
             (Problem::Busy, true),
         ] {

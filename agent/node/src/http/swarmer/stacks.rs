@@ -27,7 +27,7 @@ use swarmer_plan::stacks::stack_changes::{StackPlan, name_in_file};
 
 use super::swarm_services::record_event;
 use crate::deploys::admission::{DeployRequest, Server, Source};
-use crate::deploys::{Content, DeployError};
+use crate::deploys::{Content, ContentError, DeployError};
 use crate::docker::EngineError;
 use crate::http::Api;
 
@@ -37,9 +37,8 @@ const MAX_REQUEST_ID: usize = 64;
 impl From<DeployError> for Problem {
     fn from(error: DeployError) -> Self {
         match error {
-            DeployError::Engine(error) if error.may_pass() => {
-                Self::DockerUnavailable(error.to_string())
-            }
+            // Clients retry this error.
+            DeployError::Engine(error) if error.may_pass() => Self::failed(error),
             DeployError::Engine(error) => error.into(),
             DeployError::Superseded | DeployError::Overtaken => {
                 EngineError::of_deploy(error.to_string()).into()
@@ -54,7 +53,11 @@ impl From<DeployError> for Problem {
             DeployError::Missing(..) | DeployError::NoneRan(_) | DeployError::OnlyVariables(..) => {
                 Self::Missing(error.to_string())
             }
-            DeployError::Record(_) | DeployError::Content(_) => Self::Failed(error.to_string()),
+            DeployError::Record(_)
+            | DeployError::Content(ContentError::Malformed(_) | ContentError::Packed(_)) => {
+                Self::Unreadable(error.to_string())
+            }
+            DeployError::Content(_) => Self::failed(error),
         }
     }
 }

@@ -36,8 +36,7 @@ impl From<EngineError> for Problem {
                 ..
             } => Self::Missing(message),
             EngineError::Api { .. } => Self::Bad(error.to_string()),
-            EngineError::Stopped | EngineError::Unparsable { .. } => Self::failed(error),
-            error => Self::DockerUnavailable(error.to_string()),
+            error => Self::failed(error),
         }
     }
 }
