@@ -270,10 +270,10 @@ pub struct TokenSummary {
     pub id: String,
     pub role: TokenRole,
     pub description: String,
-    /// In milliseconds of cluster time; for a restricted token.
+    /// In milliseconds of cluster time; for a restricted token, in Unix milliseconds.
     pub created: u64,
     pub revoked: bool,
-    ///, if the date is known.
+    /// `None` if the date is unknown.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub created_at: Option<UnixMillis>,
 

@@ -52,7 +52,6 @@ impl TrafficWindow {
         self.samples.iter().chain([&self.earlier])
     }
 
-    /// `now` is.
     pub(crate) fn add(&mut self, mut sample: Sample, now: UnixMillis) {
         // The route that fails its check stays the one that is checked.
         if let Some(place) = sample.place.take()
@@ -202,7 +201,7 @@ mod tests {
         run(window, 2, [0, 3, 1], FAILED);
         let idle = run(window, 100, [0; 3], FAILED);
         assert_eq!((idle.errors, idle.unanswered, idle.check), (6, 2, FAILED));
-        assert_eq!(idle.failing_since, Some(7).map(UnixMillis));
+        assert_eq!(idle.failing_since, Some(UnixMillis(7)));
         assert_eq!(run(window, 1, [0, 1, 0], FAILED).errors, 7);
         assert_eq!(run(window, 3, [0; 3], Check::Passed), Traffic::default());
     }

@@ -51,9 +51,9 @@ impl NodeActions<'_> {
         if !Self::is_in_swarm(manager) {
             return Ok(None);
         }
-        connect::read(&self.docker(manager)?, "/services")
-            .await
-            .map(Some)
+        // Docker sends some empty lists as `null`.
+        let listed: Option<_> = connect::read(&self.docker(manager)?, "/services").await?;
+        Ok(Some(listed.unwrap_or_default()))
     }
 
     /// A client for the node's Docker Engine.

@@ -43,7 +43,7 @@ pub fn check(store: &Store, text: &str) -> Result<(Grant, TokenId), TokenRefusal
     }
 }
 
-/// Creates a token. Its text is returned here, and is stored nowhere. `expires` is.
+/// Creates a token. Its text is returned here, and is stored nowhere.
 pub async fn create(
     store: &Store,
     by: Operator,

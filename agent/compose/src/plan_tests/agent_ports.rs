@@ -37,7 +37,7 @@ fn conflicts(keys: &str, is_running: bool) -> Vec<StackProblem> {
         ..server
     };
     let used = UsedPorts {
-        nodes: &vec![
+        nodes: &[
             Node(json!({
                 "Description": { "Hostname": "s1" },
                 "Status": { "Addr": "0.0.0.0" },

@@ -17,7 +17,7 @@ use crate::model::UnixMillis;
 pub struct Event {
     /// The Raft index of the command that caused the event. It is unique among events.
     pub index: u64,
-    ///, by the leader's clock.
+    /// By the leader's clock.
     pub time: UnixMillis,
     pub subject: Subject,
     pub change: Change,

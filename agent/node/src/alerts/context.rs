@@ -31,7 +31,7 @@ impl Context {
         if self.store.is_rehearsal() {
             return Ok(Targets::default());
         }
-        Ok(self.store.state().get(TARGETS)?)
+        self.store.state().get(TARGETS)
     }
 
     pub(super) async fn edit(&self, edit: impl Fn(&mut Alerts)) -> Result<(), BoxError> {

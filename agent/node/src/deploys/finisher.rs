@@ -76,7 +76,7 @@ impl Finisher {
         self.is_watching = !services.is_empty();
         let ids = Vec::from_iter(services.iter().map(|service| service.id()));
         let mut tasks = self.engine.list_tasks(Filter::services(&ids)).await?;
-        tasks.retain(|task| finished::ends_command(task));
+        tasks.retain(finished::ends_command);
         let is_new = |task: &Task| !self.handled.contains(task.id());
         let ended = (services.iter()).filter(|service| service.tasks_in(&tasks).any(is_new));
         let results = join_all(Vec::from_iter(ended.map(|service| self.finish(service)))).await;

@@ -53,7 +53,7 @@ impl LocalEngine {
     /// Returns what this engine knows about the nodes of its Swarm.
     pub async fn swarm_peers(&self) -> Observation {
         let error = match self.list_nodes(Filter::ALL).await {
-            Ok(nodes) => return Observation::Nodes(nodes.into()),
+            Ok(nodes) => return Observation::Nodes(nodes),
             Err(error) => error,
         };
 

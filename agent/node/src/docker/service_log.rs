@@ -83,7 +83,7 @@ struct TaskLog<'t> {
 impl<'t> TaskLog<'t> {
     fn new(task: &'t Task, query: LogQuery<'t>) -> Self {
         Self {
-            task: task,
+            task,
             query,
             own_secrets: Secrets::of_task(task),
             log: ServiceLog::default(),

@@ -52,8 +52,10 @@ pub struct Parts {
     /// Set before this node serves HTTPS.
     pub(crate) member: OnceLock<MemberParts>,
     /// Docker's last list of the Swarm's services, and when the engine last answered or failed.
-    known_services: Mutex<(Option<Arc<[Service]>>, Option<Instant>)>,
+    known_services: Mutex<(Option<Services>, Option<Instant>)>,
 }
+
+type Services = Arc<[Service]>;
 
 /// What a node has once it is a member.
 pub(crate) struct MemberParts {
@@ -181,7 +183,7 @@ impl Features for Parts {
         })
     }
 
-    fn swarm_services(&self) -> BoxFuture<'_, Option<Arc<[Service]>>> {
+    fn swarm_services(&self) -> BoxFuture<'_, Option<Services>> {
         Box::pin(async {
             let Ok(engine) = self.manager() else {
                 return Some(Arc::default());

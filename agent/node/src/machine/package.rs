@@ -93,7 +93,7 @@ impl Package {
     pub(crate) fn last(&self) -> Result<Option<Installed>, DiskError> {
         let read = |name| {
             let bytes = self.disk.read(name)?;
-            Ok::<_, DiskError>(bytes.map(|bytes| String::from_utf8_lossy_owned(bytes)))
+            Ok::<_, DiskError>(bytes.map(String::from_utf8_lossy_owned))
         };
         // The installer writes the result before it deletes this file.
         let wanted = read(WANTED)?;

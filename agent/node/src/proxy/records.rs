@@ -46,7 +46,7 @@ pub enum ProxyError {
 
 /// The proxy's settings, or `None` if it is disabled.
 pub fn setting(state: &State) -> Result<Option<Setting>, RecordError> {
-    Ok(state.find(SETTING)?)
+    state.find(SETTING)
 }
 
 pub(super) async fn set(

@@ -109,10 +109,7 @@ mod tests {
             "Labels": { STACK_LABEL: "wiki" },
             "TaskTemplate": { "ContainerSpec": { "Env": variables } },
         });
-        let own = OwnObjects::of(
-            &["wiki".to_owned()],
-            &vec![Service(json!({ "Spec": spec }))],
-        );
+        let own = OwnObjects::of(&["wiki".to_owned()], &[Service(json!({ "Spec": spec }))]);
         assert_eq!(Vec::from_iter(&own.services), ["pages", "wiki_web"]);
     }
 

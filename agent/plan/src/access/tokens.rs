@@ -9,7 +9,6 @@ use swarmer_core::state::{RESTRICTED_TOKEN_PREFIX, Record, State};
 pub const RESTRICTED_TOKENS: Record<RestrictedTokenRow> = Record::new(RESTRICTED_TOKEN_PREFIX);
 const MAX_TOKENS: usize = 1000;
 
-/// Times are.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RestrictedTokenRow {
     pub grant: Grant,

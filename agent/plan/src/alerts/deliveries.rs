@@ -10,7 +10,6 @@ pub const HEARTBEAT_NAME: &str = "heartbeat";
 /// A target whose deliveries have failed for this long is a finding.
 const FAILS_AFTER: Duration = Duration::from_mins(1);
 
-/// Times are.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct DeliveryStatus {

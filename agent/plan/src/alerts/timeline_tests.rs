@@ -49,8 +49,8 @@ fn a_failure_has_one_beginning_and_one_end_although_the_leader_changes() {
     };
     assert_eq!(began.subject, Subject::Service("web".into()));
     assert_eq!(began.what, "failure began: web has 0 of 2 tasks running");
-    assert_eq!(began.details().time, Some(START).map(UnixMillis));
-    assert_eq!(ended.details().time, Some(START + 40_000).map(UnixMillis));
+    assert_eq!(began.details().time, Some(UnixMillis(START)));
+    assert_eq!(ended.details().time, Some(UnixMillis(START + 40_000)));
     assert_eq!(ended.details().evidence, "The problem lasted 40 s");
 
     let what = began.what.clone();

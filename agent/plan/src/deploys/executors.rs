@@ -55,7 +55,7 @@ impl Executors {
         next.or(self.all.first()).copied().unwrap_or(me)
     }
 
-    /// `verdict` is that of the newest deploy. `now` is.
+    /// `verdict` is that of the newest deploy.
     pub fn turn(
         &self,
         me: NodeId,

@@ -69,7 +69,7 @@ pub fn has_finished_meanwhile(present: &Spec, wanted: &Spec) -> bool {
     is_finished(present) && has_may_finish(wanted)
 }
 
-/// Whether an exit of this service may still mean that it has finished. `now` is.
+/// Whether an exit of this service may still mean that it has finished.
 pub fn is_watched(service: &Service, now: UnixMillis) -> bool {
     has_may_finish(service.spec()) && now - service.updated() < FINISHES_WITHIN
 }

@@ -144,7 +144,6 @@ pub fn rollback_timeout(timeout: Duration) -> Duration {
 }
 
 impl Verdict {
-    /// `now` is.
     pub fn new(now: UnixMillis, timeout: Duration) -> Self {
         Self {
             begun: now,

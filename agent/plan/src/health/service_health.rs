@@ -212,7 +212,6 @@ impl Service {
         self.tasks.iter().filter(is_counted).count() as u64
     }
 
-    /// `now` is.
     pub fn verdict(&self, now: UnixMillis) -> Verdict {
         let is_new = |task: &Task| task.is_available() && now - task.since < REQUESTS_GRACE;
         let (health, reason) = match (self.decide(now), &self.failing_requests) {

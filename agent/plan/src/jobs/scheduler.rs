@@ -99,7 +99,7 @@ impl Observation {
         let first = service
             .tasks_in(&self.tasks)
             .min_by_key(|task| task.created());
-        first.map(|task| task)
+        first
     }
 
     fn node(&self, task: &Task) -> Option<&Node> {

@@ -197,7 +197,7 @@ fn a_template_that_docker_has_scaled_up_is_reported_instead_of_scheduled() {
     assert_eq!((problem(&world), world.started.len()), (None, 0));
     assert_eq!(
         world.job().next_due(UnixMillis(world.now)),
-        Some(at("2026-12-28 03:00")).map(UnixMillis)
+        Some(UnixMillis(at("2026-12-28 03:00")))
     );
 }
 

@@ -45,7 +45,7 @@ impl Draining {
 /// The containers to drain, with the IDs of their nodes.
 pub fn stopping_containers(tasks: &[Task], now: UnixMillis) -> BTreeMap<String, String> {
     let has_grace = |task: &&Task| {
-        has_overlay(*task)
+        has_overlay(task)
             && (task.updated()..task.updated() + LAST_TASK_GRACE).contains(&now)
             && !running(tasks)
                 .any(|other| other.service_id() == task.service_id() && other.is_wanted())

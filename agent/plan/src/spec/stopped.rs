@@ -32,7 +32,7 @@ impl Spec {
         self.has_constraint(NOT_RESTORED)
     }
 
-    /// `replicas` is the count that [`start`] restores. A stopped service keeps the count that it has stored.
+    /// `replicas` is the count that [`Self::start`] restores. A stopped service keeps the count that it has stored.
     pub fn stop(&mut self, replicas: u64) {
         if self.is_stopped() {
             return;
@@ -52,7 +52,7 @@ impl Spec {
         }
     }
 
-    /// Undoes [`stop`].
+    /// Undoes [`Self::stop`].
     pub fn start(&mut self) {
         if let Some(count) = self.stopped_replicas() {
             if self.replicas().is_some() {

@@ -13,7 +13,7 @@ pub fn closed_ports(address: Ipv4Addr, stack: &Stack, plan: &StackPlan) -> Vec<S
         .services
         .iter()
         .filter(|service| service.is_written())
-        .filter_map(|service| Some(stack.services.get(&service.name)?));
+        .filter_map(|service| stack.services.get(&service.name));
     let closed = specs.filter(|spec| !spec.is_global() && spec.ports().any(PortView::is_host_mode));
     let warnings = closed.map(|spec| {
         let what = format!(

@@ -161,7 +161,7 @@ mod tests {
     fn only_a_job_whose_latest_run_has_completed_counts_as_completed() {
         assert_eq!(
             retired_at(Spec::from_json(&after(2, "complete").unwrap())),
-            Some(50_000).map(UnixMillis)
+            Some(UnixMillis(50_000))
         );
         // Swarm still wants the failed task, so it has not decided yet whether to restart it.
         for (iteration, state) in [(1, "complete"), (2, "running"), (2, "failed")] {
@@ -184,7 +184,7 @@ mod tests {
                 vec![task.clone()],
                 UnixMillis(begun),
             );
-            assert_eq!(retired_at(&spec.unwrap()), Some(end).map(UnixMillis));
+            assert_eq!(retired_at(&spec.unwrap()), Some(UnixMillis(end)));
         }
     }
 

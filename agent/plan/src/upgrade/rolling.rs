@@ -28,7 +28,7 @@ pub const ROLLING_UPGRADE: Record<RollingUpgrade> = Record::new("upgrade/roll");
 /// After this time without a heartbeat of the driver, another command may resume the upgrade.
 const DRIVER_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// All times are, by the clock of the machine where the command runs.
+/// All times are by the clock of the machine where the command runs.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RollingUpgrade {
     pub begun: UnixMillis,

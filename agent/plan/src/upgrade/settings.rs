@@ -188,7 +188,7 @@ mod tests {
         });
         change(&mut spec);
         Settings::of(
-            &vec![Service(json!({ "Version": { "Index": 7 }, "Spec": spec }))],
+            &[Service(json!({ "Version": { "Index": 7 }, "Spec": spec }))],
             UnixMillis(5),
         )
     }

@@ -9,7 +9,7 @@ pub fn may_spread(services: &[Service]) -> Vec<String> {
     let mut names: Vec<String> = services
         .iter()
         .map(|service| service.spec())
-        .filter(|spec| !keeps_data(*spec) && stays_up(*spec))
+        .filter(|spec| !keeps_data(spec) && stays_up(spec))
         .map(|spec| spec.name().to_owned())
         .collect();
     names.sort();
@@ -64,7 +64,7 @@ mod tests {
             ("all at once", with(3, json!({ "Parallelism": 0 })), false),
             ("two of three", with(3, json!({ "Parallelism": 2 })), true),
         ] {
-            let found = may_spread(&vec![Service(json!({ "Spec": spec }))]);
+            let found = may_spread(&[Service(json!({ "Spec": spec }))]);
             assert_eq!(!found.is_empty(), may, "{case}");
         }
     }

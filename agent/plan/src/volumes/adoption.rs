@@ -122,7 +122,7 @@ mod tests {
             files: None,
         };
         let held = BackupState::default().shrinkage("db", volume, empty);
-        assert_eq!(held.map(|held| held.backup), Some(2).map(UnixMillis));
+        assert_eq!(held.map(|held| held.backup), Some(UnixMillis(2)));
     }
 
     #[test]

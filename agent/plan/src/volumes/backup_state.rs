@@ -316,10 +316,7 @@ mod tests {
         assert_eq!(times(&volume), [2, 4, 5, 6, 7]);
         assert_eq!(back_up(&mut states, &mut volume, 0, true), 3);
         assert_eq!(times(&volume), [2, 8]);
-        assert_eq!(
-            states.of("db", &volume).forget_since,
-            Some(1).map(UnixMillis)
-        );
+        assert_eq!(states.of("db", &volume).forget_since, Some(UnixMillis(1)));
 
         states.edit("db", &volume, |state| state.health.held.clear());
         back_up(&mut states, &mut volume, 0, true);

@@ -1,7 +1,7 @@
 //! Declares the types that own one of Docker's objects.
 
-/// Declares types that wrap Docker's JSON, each with a table as in [`super::field::fields`]. They are stored and sent as
-/// that JSON, and dereference to it for the keys that have no method.
+/// Declares types that wrap Docker's JSON, each with a table as in `fields!`. They are stored and sent as that JSON,
+/// and dereference to it for the keys that have no method.
 macro_rules! objects {
     ($($(#[$doc:meta])* $object:ident $table:tt)*) => {$(
         $(#[$doc])*
