@@ -222,7 +222,7 @@ pub(crate) fn refuse(plan: &StackPlan, file: Option<&Path>) -> Result<(), Failur
     let fails: Vec<String> = plan
         .problems
         .iter()
-        .filter(|problem| problem.fails())
+        .filter(|problem| problem.fails)
         .map(|problem| match (file, problem.line) {
             (Some(file), Some(line)) => format!("{}:{line}: {}", file.display(), problem.what),
             _ => problem.what.clone(),

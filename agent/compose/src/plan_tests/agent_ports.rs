@@ -92,7 +92,7 @@ fn a_port_is_refused_only_where_it_is_in_use() {
         assert_eq!(found.len(), usize::from(!expected.is_empty()), "{ports}");
         for problem in found {
             assert!(problem.what.contains(expected), "{}", problem.what);
-            assert!(problem.fails() && problem.service.as_deref() == Some("shop_web"));
+            assert!(problem.fails && problem.service.as_deref() == Some("shop_web"));
         }
     }
 }
@@ -100,13 +100,13 @@ fn a_port_is_refused_only_where_it_is_in_use() {
 #[test]
 fn a_port_that_is_already_published_is_a_warning() {
     let found = conflicts("ports: ['5000:80']", true);
-    assert!(matches!(found.as_slice(), [problem] if !problem.fails()));
+    assert!(matches!(found.as_slice(), [problem] if !problem.fails));
 }
 
 #[test]
 fn the_port_of_ssh_in_the_routing_mesh_is_a_warning() {
     let found = conflicts("ports: ['22:2222']", false);
     assert!(
-        matches!(found.as_slice(), [problem] if !problem.fails() && problem.what.contains("sshd"))
+        matches!(found.as_slice(), [problem] if !problem.fails && problem.what.contains("sshd"))
     );
 }

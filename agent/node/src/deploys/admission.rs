@@ -79,7 +79,7 @@ pub struct Project {
 impl DeployRequest {
     /// Fails if the plan cannot be deployed, is not the confirmed one, or has a risk that the request does not name.
     fn check_consent(&self, plan: &StackPlan) -> Result<(), DeployError> {
-        if let Some(problem) = plan.problems.iter().find(|problem| problem.fails()) {
+        if let Some(problem) = plan.problems.iter().find(|problem| problem.fails) {
             return Err(EngineError::of_deploy(problem.what.clone()).into());
         }
         if self.confirmed_plan.is_some() && self.confirmed_plan != plan.id {

@@ -77,7 +77,7 @@ impl Server<'_> {
                 plan.problems.extend(deploys.similar_stack(&request));
                 return Ok(plan);
             }
-            if let Some(problem) = plan.problems.iter().find(|problem| problem.fails()) {
+            if let Some(problem) = plan.problems.iter().find(|problem| problem.fails) {
                 return Err(DeployError::Invalid(problem.what.clone()));
             }
             request.accepted.check(plan.risks())?;

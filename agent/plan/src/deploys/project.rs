@@ -70,7 +70,7 @@ impl ProjectRecord {
             return false;
         }
         self.started = started.min(now);
-        let risks = plan.problems.iter().filter(|problem| problem.is_risk());
+        let risks = plan.problems.iter().filter(|problem| problem.is_risk);
         let room = MAX_ACCEPTED_RISKS.saturating_sub(self.accepted_risks.len());
         self.accepted_risks
             .extend(risks.filter_map(StackProblem::remembered_as).take(room));

@@ -91,7 +91,7 @@ pub fn keep_databases(target: &mut Stack, mut running: Stack) -> BTreeSet<String
 
 /// Why a rollback with this plan must not start without a person. `kept` is the result of [`keep_databases`].
 pub fn objection(plan: &StackPlan, target: u64, kept: Option<&BTreeSet<String>>) -> Option<String> {
-    if let Some(problem) = plan.problems.iter().find(|problem| problem.fails()) {
+    if let Some(problem) = plan.problems.iter().find(|problem| problem.fails) {
         return Some(problem.what.clone());
     }
     if let Some(risk) = plan.risks().first() {

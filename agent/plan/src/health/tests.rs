@@ -401,17 +401,10 @@ fn a_server_without_all_images_is_not_whole() {
     assert_eq!(found(copying), ["fails s3: does not have all images yet"]);
     assert!(found(|status| report(&mut status.members[0], facts::IMAGES_MISSING, "0")).is_empty());
     let mut status = whole();
-    for (fact, text) in [
-        (facts::IMAGES_MISSING, "3"),
-        (facts::IMAGES_MISSING_BYTES, "5000000"),
-    ] {
-        report(&mut status.members[2], fact, text);
-    }
-    report(
-        &mut status.members[2],
-        facts::IMAGES_MISSING_SINCE,
-        "999999999000",
-    );
+    let server = &mut status.members[2];
+    report(server, facts::IMAGES_MISSING, "3");
+    report(server, facts::IMAGES_MISSING_BYTES, "5000000");
+    report(server, facts::IMAGES_MISSING_SINCE, "999999999000");
     let finding = findings(&status).remove(0);
     assert_eq!(finding.since, Some(1000));
     assert!(

@@ -96,10 +96,9 @@ impl Observation {
 
     /// Only the first task counts, because a new Swarm leader may replace a failed task.
     fn task(&self, service: &Service) -> Option<&Task> {
-        let first = service
+        service
             .tasks_in(&self.tasks)
-            .min_by_key(|task| task.created());
-        first
+            .min_by_key(|task| task.created())
     }
 
     fn node(&self, task: &Task) -> Option<&Node> {

@@ -274,7 +274,7 @@ mod tests {
                 .contains("used by the older service old")
         );
         let wrong = Preflight::of(&[], &wanted("http://a", 8080), Some(&open()), None);
-        assert!(wrong.problems[0].fails() && !preflight.problems[0].fails());
+        assert!(wrong.problems[0].fails && !preflight.problems[0].fails);
     }
 
     fn labelled(key: &str, value: &str) -> BTreeMap<String, Spec> {
@@ -335,7 +335,7 @@ mod tests {
         ] {
             let problems = Preflight::of(&[], &stack, Some(&setting), None).problems;
             assert_eq!(problems.len(), 1, "{problems:?}");
-            assert!(problems[0].what.contains(hint) && problems[0].fails() == fails);
+            assert!(problems[0].what.contains(hint) && problems[0].fails == fails);
         }
     }
 
@@ -346,7 +346,7 @@ mod tests {
             let preflight = Preflight::of(present, &stack, setting, None);
             let mut ports = preflight.problems.iter();
             let port = ports.find(|problem| problem.what.contains("port 443"));
-            port.map(|problem| problem.fails())
+            port.map(|problem| problem.fails)
         };
         assert_eq!(fails(&[], Some(&open())), Some(true));
         assert_eq!(fails(&[], None), None);

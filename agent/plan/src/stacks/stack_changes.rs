@@ -16,7 +16,7 @@ use crate::problem_code::ProblemCode;
 use crate::spec::Spec;
 use crate::spec::json::string;
 
-pub use problem::{ProblemSeverity, StackProblem};
+pub use problem::StackProblem;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StackPlan {
@@ -98,7 +98,7 @@ impl StackPlan {
                     && problem.service.as_ref().is_some_and(is_kept)
             })
             .filter_map(|problem| {
-                problem.severity = ProblemSeverity::Warning;
+                problem.fails = false;
                 problem.service.clone()
             })
             .collect()

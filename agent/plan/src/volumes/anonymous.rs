@@ -238,7 +238,7 @@ mod tests {
             &[("postgres".into(), declared)].into(),
             &[],
         );
-        assert!(problems.iter().all(|problem| !problem.fails()));
+        assert!(problems.iter().all(|problem| !problem.fails));
         problems.into_iter().map(|problem| problem.what).collect()
     }
 

@@ -287,7 +287,7 @@ fn v10_a_deploy_does_not_choose_between_two_directories() {
         let key = LOCAL_VOLUMES.key;
         let status = status([&[(key, "data=2/db")], &[(key, other)]]);
         let problems = ambiguous_pins(&["data".to_owned()].into(), &status);
-        assert_eq!(problems.iter().any(|problem| problem.fails()), is_refused);
+        assert_eq!(problems.iter().any(|problem| problem.fails), is_refused);
     }
 }
 

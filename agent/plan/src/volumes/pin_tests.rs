@@ -276,7 +276,7 @@ fn a_service_is_not_stopped_for_an_update_while_its_node_cannot_start_the_next_t
         let (plan, _) = world.deploy(Some(spec(&[PIN])), file.clone(), false);
         plan.problems
             .iter()
-            .any(|problem| problem.fails() && problem.what.contains("agent is unreachable"))
+            .any(|problem| problem.fails && problem.what.contains("agent is unreachable"))
     };
     assert!(!is_refused(&world, &changed));
     world.nodes[0].swarm["Spec"]["Availability"] = json!("pause");
@@ -292,7 +292,7 @@ fn a_renamed_stack_does_not_start_on_an_empty_volume() {
     let mut renamed = spec(&[PIN]);
     renamed["TaskTemplate"]["ContainerSpec"]["Mounts"][0]["Source"] = json!("new_db");
     let mut world = World::reviewed();
-    assert!(world.deploy(None, renamed.clone(), false).0.problems[0].fails());
+    assert!(world.deploy(None, renamed.clone(), false).0.problems[0].fails);
     world.service = ServiceVolumes::of("shop", &renamed);
     world.nodes[0].swarm["Spec"]["Labels"] = json!({});
     world.is_constrained();

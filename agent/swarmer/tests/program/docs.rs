@@ -120,6 +120,8 @@ fn searchable_code(source: &str) -> String {
         .collect();
     // A finding's subject and problem are two arguments, which are printed as one sentence.
     code.replace("format!(", "")
+        .replace("FindingSubject::Cluster", "\"the cluster\"")
+        .replace("FindingSubject::Swarm", "\"the Swarm\"")
         .replace("\", \"", " ")
         .replace("\",\"", " ")
         .replace("\\\"", "\"")

@@ -55,7 +55,7 @@ fn t13_an_operator_does_not_deploy_onto_what_a_deployer_has_prepared() {
         assert_eq!(swarm.deployer(stack), Ok(()));
         assert_eq!(swarm.deployer(shop("", "")), Ok(()));
         let conflicts = swarm.owners.conflicts(&eu);
-        assert!(conflicts[0].fails() && conflicts[0].what.contains("the volume shop_eu_data"));
+        assert!(conflicts[0].fails && conflicts[0].what.contains("the volume shop_eu_data"));
         swarm.owners.forget_volume("shop", "shop_eu_data");
         assert_eq!(swarm.owners.conflicts(&eu), []);
     }

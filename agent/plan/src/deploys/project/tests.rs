@@ -42,7 +42,7 @@ fn a_stack_of_the_other_command_is_refused_unless_it_is_converted() {
     ] {
         let mut plan = StackPlan::default();
         command.check("shop", made_by, convert, &mut plan);
-        let refused = plan.problems.iter().any(|problem| problem.fails());
+        let refused = plan.problems.iter().any(|problem| problem.fails);
         assert_eq!(
             (plan.converts, refused),
             (converts, is_refused),
@@ -137,11 +137,7 @@ fn a_renamed_service_does_not_start_beside_its_orphan() {
             .collect();
         let present = [("shop_old".to_owned(), old)].into();
         let problems = orphan_problems(&stack, Some(&orphans), &present, &plan);
-        assert_eq!(
-            problems.first().map(|one| one.fails()),
-            expected,
-            "{mounted}"
-        );
+        assert_eq!(problems.first().map(|one| one.fails), expected, "{mounted}");
         let of_stack_file = orphan_problems(&stack, None, &present, &plan);
         assert_eq!(of_stack_file.len(), usize::from(mounted == "shop_data"));
     }

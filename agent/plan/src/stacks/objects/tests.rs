@@ -24,7 +24,7 @@ fn shop(mount: &Value, network: Value) -> Stack {
 }
 
 fn refusals(problems: &[StackProblem]) -> Vec<bool> {
-    problems.iter().map(|problem| problem.fails()).collect()
+    problems.iter().map(|problem| problem.fails).collect()
 }
 
 #[test]

@@ -8,8 +8,11 @@ use crate::problem_code::ProblemCode;
 pub struct StackProblem {
     #[serde(default, skip_serializing_if = "ProblemCode::is_empty")]
     pub code: ProblemCode,
-    #[serde(flatten)]
-    pub severity: ProblemSeverity,
+    /// The deploy is refused. Otherwise the problem is a risk or a warning.
+    pub fails: bool,
+    /// The deploy is refused unless the request accepts the code.
+    #[serde(rename = "risk", default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_risk: bool,
     pub what: String,
     /// What the problem is about within its service, such as a path. A remembered acceptance covers only this subject.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -30,7 +33,8 @@ impl StackProblem {
     pub fn warning(code: ProblemCode, what: String) -> Self {
         Self {
             code,
-            severity: ProblemSeverity::Warning,
+            fails: false,
+            is_risk: false,
             what,
             subject: None,
             service: None,
@@ -39,11 +43,8 @@ impl StackProblem {
     }
 
     #[must_use]
-    pub fn failing_if(mut self, fails: bool) -> Self {
-        if fails {
-            self.severity = ProblemSeverity::Failure;
-        }
-        self
+    pub fn failing_if(self, fails: bool) -> Self {
+        Self { fails, ..self }
     }
 
     #[must_use]
@@ -51,74 +52,6 @@ impl StackProblem {
         Self {
             service: Some(name.into()),
             ..self
-        }
-    }
-
-    pub fn fails(&self) -> bool {
-        self.severity == ProblemSeverity::Failure
-    }
-
-    pub fn is_risk(&self) -> bool {
-        self.severity == ProblemSeverity::Risk
-    }
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(from = "SeverityFields", into = "SeverityFields")]
-pub enum ProblemSeverity {
-    Warning,
-    /// The deploy is refused unless the request accepts the code.
-    Risk,
-    /// The deploy is refused.
-    Failure,
-}
-
-/// A severity in the API.
-#[derive(Serialize, Deserialize)]
-struct SeverityFields {
-    fails: bool,
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    risk: bool,
-}
-
-impl From<SeverityFields> for ProblemSeverity {
-    fn from(fields: SeverityFields) -> Self {
-        match fields {
-            SeverityFields { fails: true, .. } => Self::Failure,
-            SeverityFields { risk: true, .. } => Self::Risk,
-            _ => Self::Warning,
-        }
-    }
-}
-
-impl From<ProblemSeverity> for SeverityFields {
-    fn from(severity: ProblemSeverity) -> Self {
-        Self {
-            fails: severity == ProblemSeverity::Failure,
-            risk: severity == ProblemSeverity::Risk,
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_severity_is_sent_as_the_released_fields() {
-        for (severity, fields) in [
-            (ProblemSeverity::Warning, r#""fails":false"#),
-            (ProblemSeverity::Risk, r#""fails":false,"risk":true"#),
-            (ProblemSeverity::Failure, r#""fails":true"#),
-        ] {
-            let mut problem = StackProblem::warning(ProblemCode::HostDropped, "why".to_owned());
-            problem.severity = severity;
-            let json = format!(r#"{{"code":"host_dropped",{fields},"what":"why"}}"#);
-            assert_eq!(serde_json::to_string(&problem).unwrap(), json);
-            assert_eq!(
-                serde_json::from_str::<StackProblem>(&json).unwrap(),
-                problem
-            );
         }
     }
 }

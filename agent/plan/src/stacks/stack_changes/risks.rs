@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use serde_json::json;
 
-use super::{Act, ProblemSeverity, StackPlan, StackProblem};
+use super::{Act, StackPlan, StackProblem};
 use crate::problem_code::{Acceptance, ProblemCode};
 use crate::risks::Risk;
 use crate::spec::checksum::checksum;
@@ -25,26 +25,23 @@ impl StackPlan {
         let is_rollback = self.back_to.is_some();
         let is_remembered = |problem: &StackProblem| {
             let key = problem.remembered_as();
-            !problem.fails() && key.is_some_and(|key| remembered.contains(&key))
+            !problem.fails && key.is_some_and(|key| remembered.contains(&key))
         };
         self.problems.retain(|problem| !is_remembered(problem));
-        for problem in self.problems.iter_mut().filter(|problem| !problem.fails()) {
-            let is_risk = match problem.code.acceptance() {
+        for problem in self.problems.iter_mut().filter(|problem| !problem.fails) {
+            problem.is_risk |= match problem.code.acceptance() {
                 None => false,
                 Some(Acceptance::Remembered) => is_release,
                 // Returning to the earlier host names is the purpose of a rollback.
                 Some(_) => !(is_rollback && problem.code == ProblemCode::HostDropped),
             };
-            if is_risk {
-                problem.severity = ProblemSeverity::Risk;
-            }
         }
     }
 
     pub fn risks(&self) -> Vec<Risk> {
         self.problems
             .iter()
-            .filter(|problem| problem.is_risk())
+            .filter(|problem| problem.is_risk)
             .map(|problem| Risk::new(problem.code.clone(), &problem.what))
             .collect()
     }
@@ -52,7 +49,7 @@ impl StackPlan {
     pub fn warnings(&self) -> impl Iterator<Item = &StackProblem> {
         self.problems
             .iter()
-            .filter(|problem| problem.severity == ProblemSeverity::Warning)
+            .filter(|problem| !problem.fails && !problem.is_risk)
     }
 
     /// Sets the plan's ID. It has no values, because a deployer could guess a secret from their checksum. It ignores
@@ -71,7 +68,7 @@ impl StackPlan {
         let risks = self
             .problems
             .iter()
-            .filter(|problem| problem.is_risk())
+            .filter(|problem| problem.is_risk)
             .map(|risk| json!([risk.code, risk.service, risk.subject]));
         let effects = json!([newest_deploy, Vec::from_iter(services.chain(risks))]);
         self.id = Some(format!("{:016x}", checksum(effects.to_string())));

@@ -307,7 +307,7 @@ fn show(
 
 /// The server does not have the project's files, so the lines of its refusals are found here.
 fn add_lines(plan: &mut StackPlan, project: &LoadedProject) {
-    for problem in plan.problems.iter_mut().filter(|problem| problem.fails()) {
+    for problem in plan.problems.iter_mut().filter(|problem| problem.fails) {
         let service = problem.service.as_deref();
         let service = service.and_then(|service| name_in_file(service, &project.name));
         if let Some((file, line)) = service.and_then(|name| project.line(&["services", name])) {
@@ -345,7 +345,7 @@ pub(super) async fn would_accept(file: &Path, name: &str, connect: Option<&Conne
         };
         let stack = StackClient::new(connect, translation.stack, Options::default())?.of_project();
         let plan = stack.plan("convert", &mut json!(request)).await?;
-        Ok::<_, Failure>(!plan.problems.iter().any(|problem| problem.fails()))
+        Ok::<_, Failure>(!plan.problems.iter().any(|problem| problem.fails))
     };
     attempt.await.unwrap_or(false)
 }

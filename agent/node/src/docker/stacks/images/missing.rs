@@ -9,7 +9,7 @@ use swarmer_plan::problem_code::ProblemCode;
 use swarmer_plan::spec::stack::Stack;
 use swarmer_plan::spec::{Node, Spec};
 use swarmer_plan::stacks::agent_ports::{allowed_nodes, node_list};
-use swarmer_plan::stacks::stack_changes::{ProblemSeverity, StackPlan, StackProblem};
+use swarmer_plan::stacks::stack_changes::{StackPlan, StackProblem};
 
 use crate::docker::specs::registry_of;
 
@@ -76,9 +76,7 @@ pub fn refuse_unavailable(
                 "service {service} starts only if there is a local copy on {unknown}, where the agent is unreachable"
             )
         } else {
-            if starts_tasks {
-                problem.severity = ProblemSeverity::Failure;
-            }
+            problem.fails |= starts_tasks;
             format!(
                 "no node that can run service {service} has a local copy: correct the image's name and tag, or push the image"
             )
@@ -154,14 +152,14 @@ mod tests {
             (&["node.id == nobody"], true, none),
         ] {
             let problem = decide(constraints, 1, false);
-            assert_eq!(problem.fails(), fails, "{}", problem.what);
+            assert_eq!(problem.fails, fails, "{}", problem.what);
             assert!(problem.what.contains(text), "{}", problem.what);
         }
     }
 
     #[test]
     fn a_deploy_that_starts_no_task_is_not_refused() {
-        assert!(!decide(&["node.id == lacks"], 1, true).fails());
-        assert!(!decide(&["node.id == lacks"], 0, false).fails());
+        assert!(!decide(&["node.id == lacks"], 1, true).fails);
+        assert!(!decide(&["node.id == lacks"], 0, false).fails);
     }
 }

@@ -102,7 +102,7 @@ async fn a_deleted_tag_is_not_missing_while_the_registry_has_the_running_digest(
         assert!(
             !failure
                 .problem("web", &wanted, &StackOptions::default())
-                .fails()
+                .fails
         );
     }
 }
