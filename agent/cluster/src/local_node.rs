@@ -20,6 +20,7 @@ pub struct LocalNode {
     pub key: NodeKey,
     pub name: Name,
     pub role: Role,
+    /// The cluster's name, as in `STACK:DC`. It is not a deployed stack.
     pub stack: Name,
     pub dc: Name,
     /// The number of servers that bootstrap the cluster.

@@ -24,6 +24,7 @@ fn of_platform(platform: &str) -> &str {
 }
 
 /// Reduces Docker's list of nodes to what decides a build's platform, for a client without access to the Docker API.
+/// It keeps the label of a pinned volume only if the client may see that volume.
 pub fn summaries(nodes: &[Node], sees_volume: impl Fn(&str) -> bool) -> Value {
     let summary = |node: &Node| {
         let description = &node["Description"];
@@ -46,7 +47,8 @@ pub fn summaries(nodes: &[Node], sees_volume: impl Fn(&str) -> bool) -> Value {
 }
 
 /// The platform of most of the nodes that constraints and pinned volumes allow for these services. Nodes that are down
-/// count too, so that an outage does not change the platform and with it every image.
+/// count too, so that an outage does not change the platform and with it every image. A service that shares no node
+/// with the services before it is ignored. Of equally common platforms, the first in alphabetical order wins.
 pub fn most_common(nodes: &[Node], services: &[&Spec]) -> String {
     let mut allowed: Vec<&Node> = nodes.iter().collect();
     for spec in services {
@@ -81,8 +83,8 @@ pub fn constraint(nodes: &[Node], platform: &str) -> Option<String> {
     is_mixed.then(|| format!("node.platform.arch == {reported}"))
 }
 
-/// The IDs of the nodes that can build for a platform, best first. Workers come before managers, because a build
-/// can take all of a node's CPU time. The order is stable, so that the next build finds the cache.
+/// The IDs of the nodes that can build for a platform, best first. Active nodes come first, and among them workers,
+/// because a build can take all of a node's CPU time. The order is stable, so that the next build finds the cache.
 pub fn builders<'n>(nodes: &'n [Node], platform: &str) -> Vec<&'n str> {
     let can_build = |node: &&Node| node.is_ready() && of_node(node) == of_platform(platform);
     let mut ready: Vec<_> = nodes.iter().filter(can_build).collect();

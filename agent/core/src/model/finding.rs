@@ -87,7 +87,7 @@ impl Finding {
         }
     }
 
-    /// See [`Self::apart`].
+    /// With `true`, `--wait-healthy` does not wait for this finding.
     #[must_use]
     pub fn set_apart(self, apart: bool) -> Self {
         Self { apart, ..self }

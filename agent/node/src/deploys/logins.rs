@@ -17,7 +17,7 @@ use swarmer_plan::stacks::stack_changes::{StackPlan, StackProblem};
 
 use super::{Content, DeployError, Deploys};
 use crate::docker::logins::registry_host;
-use crate::docker::{StackOptions, in_sequence};
+use crate::docker::{StackOptions, retry_if_outdated};
 
 impl Deploys {
     /// The login for the runs of a scheduled job.
@@ -167,7 +167,7 @@ impl Deploys {
         let mut logins = planned.logins.clone();
         for service in &planned.refreshed {
             let refresh = || Box::pin(self.engine.refresh_login(service, &planned.logins));
-            if in_sequence(refresh).await? != Refresh::WouldRestart {
+            if retry_if_outdated(refresh).await? != Refresh::WouldRestart {
                 logins.outdated.remove(service);
             }
         }

@@ -17,7 +17,7 @@ use swarmer_plan::volumes::VOLUMES;
 use swarmer_runtime::task::clock;
 
 use super::{DeployError, Deploys};
-use crate::docker::{EngineError, in_sequence};
+use crate::docker::{EngineError, retry_if_outdated};
 
 const LOG_LINES: usize = 15;
 /// The lines that are shown are chosen from so many.
@@ -77,7 +77,8 @@ impl Deploys {
         self.store.update(record, edit).await.map(drop)
     }
 
-    /// Stores the result of a deploy, unless it has one already or has been superseded.
+    /// Stores the result of a deploy, unless it has one already or has been superseded. It also updates the deploy's
+    /// services for that result, and records an event.
     pub(super) async fn conclude(
         &self,
         stack: &str,
@@ -126,7 +127,7 @@ impl Deploys {
 
     async fn retire_failed_jobs(&self, stack: &str) -> Result<(), EngineError> {
         for job in retired_jobs::failed(&self.engine.observe_stack(stack).await?) {
-            in_sequence(|| self.engine.retire_job(job)).await?;
+            retry_if_outdated(|| self.engine.retire_job(job)).await?;
         }
         Ok(())
     }

@@ -12,7 +12,7 @@ use swarmer_runtime::http_client::escape_path;
 use super::error::EngineError;
 use super::failover::PREVIOUS_LOGIN;
 use super::local::LocalEngine;
-use super::sequence::in_sequence;
+use super::sequence::retry_if_outdated;
 use super::specs::update_path;
 
 /// What to do with an edited specification.
@@ -31,7 +31,7 @@ impl LocalEngine {
         name: &str,
         edit: impl Fn(&Service, &mut Spec) -> Result<Edit, EngineError>,
     ) -> Result<bool, EngineError> {
-        in_sequence(|| async {
+        retry_if_outdated(|| async {
             let found = self.editable_service(name).await?;
             let mut spec = found.spec().clone();
             match edit(&found, &mut spec)? {
@@ -49,7 +49,7 @@ impl LocalEngine {
         edit: impl Fn(&Node, &mut Value) -> Result<Edit, EngineError>,
     ) -> Result<bool, EngineError> {
         let path = format!("/nodes/{}", escape_path(id));
-        in_sequence(|| async {
+        retry_if_outdated(|| async {
             let found = Node(self.get("node inspect", &path).await?);
             let mut spec = found["Spec"].clone();
             match edit(&found, &mut spec)? {
@@ -72,7 +72,7 @@ impl LocalEngine {
     }
 
     pub(super) async fn roll_back(&self, name: &str, writers: &Writers) -> Result<(), EngineError> {
-        in_sequence(|| async {
+        retry_if_outdated(|| async {
             let found = self.editable_service(name).await?;
             let mut previous = found.previous_spec().clone();
             if previous.is_object() {

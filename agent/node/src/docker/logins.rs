@@ -21,7 +21,7 @@ const CHECK_TIMEOUT: Duration = Duration::from_secs(4);
 pub struct LoginPlan {
     /// The stack's logins once the deploy is accepted.
     pub(crate) logins: Logins,
-    /// The digest of the newest deploy that `logins` includes.
+    /// The digest of the newest deploy that `logins` includes. The logins of later deploys are stored with those.
     pub(crate) after: String,
     /// The services that get their new login without a restart.
     pub(crate) refreshed: Vec<String>,
@@ -38,14 +38,13 @@ impl LocalEngine {
     /// Whether the image's registry provides it to the holder of this login.
     pub(crate) async fn access(&self, image: &str, login: Option<&str>) -> Access {
         let mut spec = Spec::with_image(image);
-        match self
-            .pin_image(&mut spec, login)
-            .await
-            .map(EngineError::reason)
-        {
-            None => Access::Granted,
-            Some(why) if is_refused(&why) => Access::Refused,
-            Some(_) => Access::Unknown,
+        let Some(error) = self.pin_image(&mut spec, login).await else {
+            return Access::Granted;
+        };
+        if is_refused(&error.reason()) {
+            Access::Refused
+        } else {
+            Access::Unknown
         }
     }
 
@@ -55,7 +54,8 @@ impl LocalEngine {
         answer.unwrap_or(Access::Unknown)
     }
 
-    /// Gives the service the login of its repository, if that restarts no task.
+    /// Gives the service the login of its repository, if that restarts no task. Returns whether a refresh is possible,
+    /// even if there is no login to send. A service that has been removed needs none.
     pub(crate) async fn refresh_login(
         &self,
         name: &str,

@@ -61,7 +61,7 @@ pub use networks::mtu_at;
 pub use pinned::VolumeUser;
 pub use proxy::{Admit, EngineProxy};
 pub(crate) use runtime::RuntimeLoop;
-pub use sequence::{Outdated, in_sequence};
+pub use sequence::{Outdated, retry_if_outdated};
 pub use service_log::LogQuery;
 pub use services::NewService;
 pub use stacks::{DeployContext, MayContinue, RollbackOptions, StackOptions};

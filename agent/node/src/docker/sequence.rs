@@ -20,7 +20,7 @@ impl Outdated for EngineError {
 }
 
 /// Repeats `change`, which reads and then writes, while what it has read is outdated.
-pub async fn in_sequence<T, E: Outdated, F: Future<Output = Result<T, E>>>(
+pub async fn retry_if_outdated<T, E: Outdated, F: Future<Output = Result<T, E>>>(
     change: impl Fn() -> F,
 ) -> Result<T, E> {
     for _ in 1..TRIES {

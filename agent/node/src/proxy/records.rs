@@ -138,7 +138,8 @@ pub(super) async fn keep(
     Ok(store.compare_and_set(op).await?)
 }
 
-/// Like [`keep`] for a certificate that takes the place of `current`, which is retained first if it is worth it.
+/// Like [`keep`] for a certificate that takes the place of `current`, which is archived first if it is a valid
+/// ACME certificate of another issuer.
 pub(super) async fn replace(
     store: &Store,
     name: &str,

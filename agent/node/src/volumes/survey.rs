@@ -22,7 +22,7 @@ use swarmer_runtime::task::clock;
 use super::commands::VolumeCommand;
 use super::error::{Result, refused};
 use super::link::Link;
-use crate::docker::{Filter, LocalEngine, in_sequence};
+use crate::docker::{Filter, LocalEngine, retry_if_outdated};
 
 const TIMEOUT: Duration = Duration::from_secs(5);
 /// How long a command waits for an [`unrecorded`] member, and how often it checks.
@@ -183,7 +183,7 @@ pub(crate) async fn unlabel_rolled_back(
     });
     let labels: Vec<_> = volumes.into_keys().map(|name| (name, false)).collect();
     let path = format!("/nodes/{}", escape_path(swarm_id));
-    Ok(in_sequence(|| async {
+    Ok(retry_if_outdated(|| async {
         engine
             .label_volumes(
                 &spec::Node(engine.get("node inspect", &path).await?),

@@ -1,4 +1,4 @@
-//! Warnings about the cluster's CA and its tokens.
+//! Warnings about the cluster's tokens and its CA.
 
 use std::time::Duration;
 
@@ -8,7 +8,7 @@ use crate::facts;
 
 const DAY: Duration = Duration::from_hours(24);
 
-/// The warning for a cluster with a deployer token, if some node lets all its containers write through the API.
+/// Warns if some node lets all its containers write to the key-value store. Call it only if a deployer token exists.
 pub fn deployer_can_write(status: &ClusterStatus) -> Option<Finding> {
     let open = status
         .members

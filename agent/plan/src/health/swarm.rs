@@ -18,28 +18,28 @@ const COPY_TAKES: Duration = Duration::from_mins(1);
 const COPY_FAILS: Duration = Duration::from_mins(5);
 
 pub(super) fn findings(status: &ClusterStatus) -> Vec<Finding> {
-    let alive = || status.members.iter().filter(|member| is_heard(member));
-    let managers: Vec<&MemberSummary> = alive()
+    let heard = || status.members.iter().filter(|member| is_heard(member));
+    let managers: Vec<&MemberSummary> = heard()
         .filter(|member| role_of(member) == EngineRole::Manager)
         .collect();
-    let cut_off: Vec<&str> = alive()
+    let cut_off: Vec<&str> = heard()
         .filter(|member| role_of(member) == EngineRole::NoQuorum && !has_unknown_swarm(member))
         .map(|member| member.name.as_str())
         .collect();
-    let not_recovered = alive().map(|member| (member, member.reported(facts::SWARM_NOT_RECOVERED)));
+    let not_recovered = heard().map(|member| (member, member.reported(facts::SWARM_NOT_RECOVERED)));
     let not_recovered = not_recovered.filter(|(_, why)| !why.is_empty());
     let not_recovered: Vec<_> = not_recovered.collect();
     if managers.is_empty() && !(cut_off.is_empty() && not_recovered.is_empty()) {
         return vec![no_leader(&cut_off, &not_recovered)];
     }
-    let mut findings: Vec<Finding> = alive().filter_map(engine).collect();
+    let mut findings: Vec<Finding> = heard().filter_map(engine).collect();
     if !managers.is_empty() {
         findings.extend(copies(status));
         findings.extend(not_copied(status));
         findings.extend(locked(status));
         findings.extend(hides(&managers));
-        findings.extend(alive().filter_map(|member| former_address(status, member)));
-        findings.extend(alive().filter_map(|member| paused(&managers, member)));
+        findings.extend(heard().filter_map(|member| former_address(status, member)));
+        findings.extend(heard().filter_map(|member| paused(&managers, member)));
     }
     findings
 }
@@ -95,7 +95,7 @@ pub(super) fn crowded_services(status: &ClusterStatus) -> Vec<Finding> {
     findings.collect()
 }
 
-/// Warns unless two servers have the newest snapshot of the Swarm's state.
+/// Warns unless two servers, or the only live one, have the newest snapshot of the Swarm's state.
 fn copies(status: &ClusterStatus) -> Option<Finding> {
     let servers = status.servers().filter(|member| is_alive(member));
     let (newest, made) = status.swarm.copy.clone().unwrap_or_default();

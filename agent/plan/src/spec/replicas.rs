@@ -1,16 +1,18 @@
 //! The service labels of failover. They let the Swarm itself remember which replicas are temporary.
+//!
+//! Swarm keeps one previous specification, which is the target of a rollback. To preserve it, a change of the temporary
+//! replicas takes two updates: the first writes the previous specification again, and the second the present one.
 
 use crate::spec::{Service, Spec};
 
 /// A service's label, `ASKED+TEMPORARY`.
 pub const TEMPORARY_REPLICAS: &str = "swarmer:stand-ins";
-/// Marks the previous specification while a change of the temporary replicas passes through it. Each change
-/// writes another value.
+/// Marks the specification that the first of the two updates writes. Each change writes another value.
 pub const PASSING: &str = "swarmer:passing";
 /// An operator's label. Any value other than `on` or `true` turns failover off for the service.
 pub const FAILOVER_LABEL: &str = "swarmer.failover";
 
-/// How many tasks a service has.
+/// How many tasks a service is to have.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Replicas {
     /// The operator's replica count.

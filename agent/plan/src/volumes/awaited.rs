@@ -1,5 +1,5 @@
 //! Decides when and where the volumes of a restored cluster get their data back. `swarmer restore` records a backup
-//! for each volume, and the volume keeps its lost owner until a restore job has installed that backup (V1).
+//! for each volume, and the volume keeps its lost owner until a restore job has installed that backup (safety.md, V1).
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -22,7 +22,7 @@ const RETRY_AFTER: Duration = Duration::from_mins(1);
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct AwaitedRestore {
-    /// The mark of the lost directory. The wait ends when the volume has another one.
+    /// The [ID](super::Owner::mark) of the lost directory. The wait ends when the volume has another one.
     pub lost_mark: u64,
     /// The time of the backup.
     pub time: UnixMillis,
@@ -108,6 +108,7 @@ fn decide(view: &VolumesInput<'_>, names: &BTreeSet<String>) -> Option<Next> {
                 backup_server: server.id,
                 to: node.id,
                 time: backup.time,
+                // With `lost`, the job would be skipped if the owner returned.
                 lost: false,
             }),
             None => {

@@ -54,7 +54,7 @@ pub struct Holding {
     /// The volume's directory exists and is not empty.
     pub has_data: bool,
     pub in_use: bool,
-    /// The directory exists, and is or was the owner's directory with this [mark](super::Home::mark).
+    /// The directory exists, and is or was the owner's directory with this [mark](super::Owner::mark).
     pub mark: Option<u64>,
     /// The node has a mirror of the volume, so a transfer only needs to send changes.
     pub mirror: bool,

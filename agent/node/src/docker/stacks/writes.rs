@@ -19,7 +19,7 @@ use swarmer_runtime::task::clock;
 
 use super::super::error::EngineError;
 use super::super::local::LocalEngine;
-use super::super::sequence::{Outdated as _, in_sequence};
+use super::super::sequence::{Outdated as _, retry_if_outdated};
 use super::super::specs::update_path;
 use super::files::FileKind;
 use super::problems::ports;
@@ -89,7 +89,8 @@ impl LocalEngine {
             }
         }
         for name in in_order(stack, &found, services, options) {
-            in_sequence(|| Box::pin(self.write_service(stack, &found, name, options))).await?;
+            retry_if_outdated(|| Box::pin(self.write_service(stack, &found, name, options)))
+                .await?;
         }
         if is_last {
             options.may_write().await?;

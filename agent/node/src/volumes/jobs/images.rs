@@ -7,7 +7,7 @@ use swarmer_plan::spec::pins::ServiceVolumes;
 use swarmer_plan::spec::{Node, Service};
 
 use super::Work;
-use crate::docker::{EngineError, in_sequence};
+use crate::docker::{EngineError, retry_if_outdated};
 
 impl Work {
     /// Returns the service as Docker has it now, and the copy that it does not name yet, unless `node` cannot pull it.
@@ -44,7 +44,7 @@ impl Work {
     /// Returns whether the service was changed. A failure does not keep the service from starting.
     pub(super) async fn change_to_copy(&self, service: &ServiceVolumes) -> bool {
         let name = service.name.as_str();
-        let changed = in_sequence(|| self.try_change_to_copy(name)).await;
+        let changed = retry_if_outdated(|| self.try_change_to_copy(name)).await;
         changed.unwrap_or_else(|error| {
             tracing::warn!(service = name, %error, "cannot change a service to the copy of its image");
             false

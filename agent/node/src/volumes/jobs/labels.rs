@@ -9,7 +9,7 @@ use swarmer_plan::volumes::Node;
 use swarmer_runtime::task::clock;
 
 use super::Work;
-use crate::docker::{Filter, in_sequence};
+use crate::docker::{Filter, retry_if_outdated};
 use crate::volumes::commands::{ContainerCommand, DirectoryCommand};
 use crate::volumes::error::{Result, refused};
 use crate::volumes::link::Link;
@@ -85,12 +85,14 @@ impl Work {
     pub(super) async fn stop_services(&mut self, owners: Vec<&mut Link>) -> Result {
         for job in self.services.iter().filter(|service| service.is_job) {
             // The job may have been removed meanwhile, and an evacuation must not fail over it.
-            if let Err(error) = in_sequence(|| self.context.engine.retire_job(&job.name)).await {
+            if let Err(error) =
+                retry_if_outdated(|| self.context.engine.retire_job(&job.name)).await
+            {
                 tracing::warn!(service = job.name, %error, "cannot keep Swarm from repeating the job");
             }
         }
         self.commit(|_, volume| volume.stopped = true).await?;
-        in_sequence(|| self.label(OwnerLabel::Remove)).await?;
+        retry_if_outdated(|| self.label(OwnerLabel::Remove)).await?;
         for owner in owners {
             self.stop_on_paused_node(owner).await?;
             self.wait_for_tasks(owner).await?;
@@ -156,7 +158,7 @@ impl Work {
             Ok(())
         };
         // If Docker refuses to update one service, the others must still start.
-        in_sequence(|| self.label(OwnerLabel::Set)).await?;
+        retry_if_outdated(|| self.label(OwnerLabel::Set)).await?;
         for (volume, node) in unlabelled {
             tracing::info!(
                 volume,

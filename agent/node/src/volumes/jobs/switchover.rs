@@ -11,7 +11,7 @@ use swarmer_runtime::task::clock;
 
 use super::Work;
 use super::labels::OwnerLabel;
-use crate::docker::in_sequence;
+use crate::docker::retry_if_outdated;
 use crate::volumes::commands::DirectoryCommand;
 use crate::volumes::error::{Result, refused};
 
@@ -101,7 +101,7 @@ impl Work {
             if !has_task || self.is_reachable(node.id) {
                 continue;
             }
-            in_sequence(|| self.label(OwnerLabel::Keep)).await?;
+            retry_if_outdated(|| self.label(OwnerLabel::Keep)).await?;
             let paused = self.context.store.state().get(PAUSED)?;
             if paused.nodes.contains(id) {
                 engine.enforce_constraints(id).await?;
