@@ -19,6 +19,8 @@ use crate::store::{Store, StoreError, Watch};
 const TICK: Duration = Duration::from_secs(60);
 /// The time that an election gets before an outdated leader is challenged again.
 const ELECTION_PAUSE: Duration = Duration::from_secs(5);
+/// A challenged leader steps down within this time, and waits longer before it starts an election of its own.
+const STEP_DOWN: Duration = Duration::from_millis(300);
 
 #[derive(Debug, thiserror::Error)]
 pub enum UpgradeError {
@@ -114,6 +116,11 @@ impl Readiness {
             );
             self.challenged = Some(clock::now());
             self.raft.start_election().await;
+            // While its lease lasts, the leader refuses its vote, and only steps down. The next election can win.
+            tokio::time::sleep(clock::scaled(STEP_DOWN)).await;
+            if self.raft.view().leader.is_none() {
+                self.raft.start_election().await;
+            }
         }
         true
     }
