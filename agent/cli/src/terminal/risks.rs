@@ -121,7 +121,6 @@ impl Accept {
 
 #[cfg(test)]
 mod tests {
-
     use swarmer_plan::problem_code::ProblemCode;
 
     use super::*;

@@ -215,8 +215,7 @@ impl LocalEngine {
 
     /// An error keeps the lines that have arrived before it.
     async fn read_task_log(&self, task: &Task, query: LogQuery<'_>) -> ServiceLog {
-        let view = task;
-        if view.container_id().is_empty() && !view.state().is_started() {
+        if task.container_id().is_empty() && !task.state().is_started() {
             return ServiceLog::default();
         }
         let wanted = query.limit() + PARTIAL_LINES;

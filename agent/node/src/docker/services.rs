@@ -256,7 +256,6 @@ fn errors(places: Vec<Vec<&Task>>, names: &HashMap<&str, &str>, lacks: bool) -> 
 
 #[cfg(test)]
 mod tests {
-
     use super::*;
 
     fn task(slot: i64, index: u64, wanted: &str, state: &str, error: &str) -> Task {

@@ -54,7 +54,7 @@ pub(super) fn local(listed: &Value, running: &Value) -> Vec<LocalVolume> {
 pub(super) fn single(spec: &Spec, nodes: &[Node]) -> Option<(String, usize)> {
     let is_named_volume = |mount: MountView| mount.is_volume() && !mount.source().is_empty();
     let is_single = spec.replicas() == Some(1) && spec.mounts().any(is_named_volume);
-    let fits = |node: &&Node| spec.constraints().all(|text| node.meets(text));
+    let fits = |node: &&Node| node.qualifies(spec);
     is_single.then(|| (spec.name().to_owned(), nodes.iter().filter(fits).count()))
 }
 

@@ -29,7 +29,6 @@ pub struct OwnObjects {
 }
 
 impl OwnObjects {
-    /// `services` is Docker's list of services.
     pub fn of(stacks: &[String], services: &[Service]) -> Self {
         let mut own = Self {
             stacks: stacks.iter().cloned().collect(),

@@ -126,7 +126,6 @@ pub enum Refresh {
 
 impl Refresh {
     /// Swarm keeps a running task if only the login has changed, or only the constraints, but not if both have.
-    /// `service` and `tasks` are as Docker lists them.
     pub fn of(service: &Service, tasks: &[Task]) -> Self {
         let spec = service.spec();
         let summary = Tasks::of(service, tasks);

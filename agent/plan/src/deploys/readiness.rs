@@ -145,7 +145,7 @@ impl<'c> Check<'c> {
             // Swarm neither starts nor updates a global service's task on any other node.
             let node = task.node;
             let is_eligible =
-                || !node.is_down() && node.is_active() && node.qualifies(self.service);
+                || !node.is_down() && node.is_active() && node.qualifies(self.service.spec());
             let is_ignored = task.desired_state() == TaskState::Remove
                 // Somebody has scaled a scheduled job by hand. Such a task says nothing about the job.
                 || task.has_ended() && self.service.spec().is_job_template()

@@ -21,7 +21,7 @@ impl Copies {
             .any(|node| self.alternative(service, node, nodes).is_some())
     }
 
-    /// Returns the service's new specification. All objects are as Docker lists them.
+    /// Returns the service's new specification.
     pub fn repair(&self, service: &Service, tasks: &[Task], nodes: &[Node]) -> Option<Spec> {
         let mut lacking = lacking_nodes(service, tasks, nodes).into_iter();
         lacking.find_map(|node| self.alternative(service, node, nodes))

@@ -301,8 +301,7 @@ fn follow_task(
     elapsed: Duration,
     now: UnixMillis,
 ) {
-    let view = task;
-    let state = view.raw_state_name();
+    let state = task.raw_state_name();
     let error = &*task.masked_error();
     if let Some(node) = node {
         run.node = Some(node.hostname().to_owned());
@@ -310,13 +309,13 @@ fn follow_task(
     let has_just_changed = |node: &Node| now.abs_diff(node.updated()) < LONGEST_DOWN;
     let is_lost = run.node.is_some() && is_down(node) && !node.is_some_and(has_just_changed);
     let ended = swarm_time(&task["Status"]["Timestamp"], now - elapsed, now);
-    match view.raw_state() {
+    match task.raw_state() {
         TaskState::Complete => {
             run.exit_code = Some(0);
             run.end(RunState::Succeeded, "", ended);
         }
         other if other.is_final() => {
-            run.exit_code = view.exit_code().filter(|code| *code > 0);
+            run.exit_code = task.exit_code().filter(|code| *code > 0);
             let message = match (run.exit_code, error) {
                 (Some(code), _) if error.is_empty() || error.starts_with("task: non-zero exit") => {
                     format!("it exited with code {code}")

@@ -228,7 +228,6 @@ impl Offsite {
 
 #[cfg(test)]
 mod tests {
-
     use super::*;
 
     const HOUR: u64 = 3_600_000;

@@ -11,7 +11,6 @@ use super::task::{Task, written_data};
 use crate::deploys::finished::{failure_code, is_finished};
 use crate::problem_code::ProblemCode;
 use crate::risks::Risk;
-use crate::spec::node::Availability;
 use crate::spec::one_off::{is_run, is_run_of};
 use crate::spec::pins::ServiceVolumes;
 use crate::spec::replicas::Replicas;
@@ -99,7 +98,6 @@ pub struct ServiceState<'a> {
     pub tasks: &'a [Task],
     /// The tasks of the service's `swarmer run` commands.
     pub run_tasks: &'a [Task],
-    /// Docker's list of nodes.
     pub nodes: &'a [Node],
     /// Takes a node's ID in the Swarm.
     pub is_reachable: &'a dyn Fn(&str) -> bool,
@@ -162,11 +160,7 @@ impl ServiceState<'_> {
                 format!("To run it once more, use `swarmer run {name}`."),
             ));
         }
-        let fits = |node: &Node| {
-            node.has_availability(Availability::Active)
-                && (self.is_reachable)(node.id())
-                && spec.constraints().all(|text| node.meets(text))
-        };
+        let fits = |node: &Node| self.is_usable(node) && node.qualifies(spec);
         let mut check = ChangeCheck {
             has_no_node: replicas > 0 && !self.nodes.iter().any(fits),
             ..ChangeCheck::default()
@@ -276,13 +270,16 @@ impl ServiceState<'_> {
         check
     }
 
+    fn is_usable(&self, node: &Node) -> bool {
+        node.is_active() && (self.is_reachable)(node.id())
+    }
+
     /// The IDs of the nodes that accept new tasks.
     fn usable_nodes(&self) -> impl Iterator<Item = &str> {
         self.nodes
             .iter()
-            .filter(|node| node.is_active())
+            .filter(|node| self.is_usable(node))
             .map(Node::id)
-            .filter(|id| (self.is_reachable)(id))
     }
 
     /// Describes data that a new task could not reach. The text lacks its subject, the service.

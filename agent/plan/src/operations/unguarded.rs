@@ -35,7 +35,6 @@ pub fn unguarded_nodes<'s>(status: &'s ClusterStatus, nodes: &Nodes) -> BTreeMap
         .collect()
 }
 
-/// `nodes` is Docker's list of the Swarm's nodes.
 pub fn unguarded_problems(
     services: &[(&String, &Spec)],
     unguarded: &BTreeMap<String, &str>,

@@ -166,26 +166,25 @@ impl fmt::Display for Resource {
 
 /// Everything that a service uses.
 pub(super) fn uses(spec: &Spec) -> BTreeSet<Resource> {
-    let view = spec;
     let mut all = claims(spec);
     let mut add = |kind, name: &str| all.extend([Resource::new(kind, name)]);
     for mount in volume_mounts(spec) {
         add(Kind::Volume, mount.source());
     }
     // A pin makes the agent move and stop the service together with that volume's other services.
-    for volume in view.constraints().filter_map(pinned_by) {
+    for volume in spec.constraints().filter_map(pinned_by) {
         add(Kind::Volume, volume);
     }
-    for network in view.networks() {
+    for network in spec.networks() {
         let target = network.target();
         add(Kind::Network, target);
-        let aliases = network.aliases().chain([view.container().hostname()]);
+        let aliases = network.aliases().chain([spec.container().hostname()]);
         for alias in aliases.filter(|alias| !alias.is_empty()) {
             add(Kind::Alias, &format!("{alias}{ON_NETWORK}{target}"));
         }
     }
     for (kind, list, key, _) in FILE_REFERENCES {
-        for reference in items(&view.container().0[list]) {
+        for reference in items(&spec.container().0[list]) {
             add(kind, string(&reference[key]));
         }
     }

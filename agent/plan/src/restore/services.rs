@@ -134,7 +134,7 @@ fn names_nodes(constraint: &str) -> bool {
 }
 
 /// Whether the drained node `own` has ended all its tasks, and no task is left from before the services with the IDs
-/// `stopped` were stopped. `tasks` is as Docker lists them.
+/// `stopped` were stopped.
 pub fn is_at_rest(tasks: &[Task], own: &str, stopped: &BTreeSet<String>) -> bool {
     let is_here = |task: &Task| task.node_id() == own && task.state().occupies_node();
     !tasks.iter().any(is_here) && could_start(tasks, stopped).is_empty()

@@ -23,7 +23,6 @@ pub struct StoppingContainer {
 }
 
 impl Task {
-    /// The grace period of a task in Docker's JSON.
     pub fn stop_grace_period(&self) -> Duration {
         let nanos = self.container().stop_grace_period();
         nanos.map_or(DEFAULT_GRACE, Duration::from_nanos)

@@ -117,7 +117,7 @@ pub struct Tasks {
 }
 
 impl Tasks {
-    /// `service` and `tasks` are as Docker lists them. The tasks of other services are ignored.
+    /// The tasks of other services are ignored.
     pub fn of<'t>(service: &Service, tasks: impl IntoIterator<Item = &'t Task>) -> Self {
         let own: Vec<_> = service.tasks_in(tasks).collect();
         let wanted = || own.iter().filter(|task| task.is_active());
@@ -184,27 +184,26 @@ impl ServiceVolumes {
     }
 
     pub fn of(name: &str, spec: &Spec) -> Self {
-        let view = spec;
-        let grace = view.container().stop_grace_period();
+        let grace = spec.container().stop_grace_period();
         let mut service = Self {
             name: name.to_owned(),
-            stack: view.stack().map(str::to_owned),
-            image: view.image().to_owned(),
+            stack: spec.stack().map(str::to_owned),
+            image: spec.image().to_owned(),
             needs: Needs::of(spec),
-            replicas: view.replicas_or_one(),
-            starts_first: view.starts_first() || view.rollback_order() == "start-first",
+            replicas: spec.replicas_or_one(),
+            starts_first: spec.starts_first() || spec.rollback_order() == "start-first",
             grace: grace.map_or(10, |nanos| nanos.div_ceil(1_000_000_000)),
-            is_job: spec.is_one_shot() || view.is_job(),
+            is_job: spec.is_one_shot() || spec.is_job(),
             ..Self::default()
         };
-        for text in view.constraints() {
+        for text in spec.constraints() {
             match pinned_by(text) {
                 Some(volume) => drop(service.pins.insert(volume.to_owned())),
                 None if slow_stop::is_constraint(text) => service.awaits_stop = true,
                 None => service.constraints.push(text.to_owned()),
             }
         }
-        for mount in view.mounts() {
+        for mount in spec.mounts() {
             let options = mount.driver_options().as_object();
             let is_local =
                 matches!(mount.driver(), "" | "local") && options.is_none_or(|all| all.is_empty());

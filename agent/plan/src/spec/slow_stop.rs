@@ -118,7 +118,7 @@ impl Writers {
         writers.max_by_key(|task| (task.is_wanted(), task.created()))
     }
 
-    /// Adds the constraint to the `wanted` specification if it needs it. `present` is the service, or null.
+    /// Adds the constraint to the `wanted` specification if it needs it. `present` is missing for a new service.
     pub fn protect(&self, present: &Service, wanted: &mut Spec, replaces_tasks: bool) {
         let own = present.tasks_in(&self.tasks);
         // Stopping several tasks at once would turn a rolling update into an outage.

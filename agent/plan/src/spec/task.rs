@@ -13,7 +13,7 @@ use super::mask::Secrets;
 use super::views::field::{Field, fields};
 use super::views::object::objects;
 use super::views::{ContainerSpecView, List, PortView, TemplateView};
-use super::{Node, Service};
+use super::{Node, Service, Spec};
 
 /// A change of one of these parts of a task's specification always replaces the task.
 const REPLACING: [&str; 5] = [
@@ -177,7 +177,7 @@ impl Task {
 
 impl Task {
     /// Whether a task belongs to the present version of its service, and to a job's present run. `node` is the
-    /// task's node, or null.
+    /// task's node, or [`Node::MISSING`].
     pub fn is_current(&self, node: &Node, service: &Service) -> bool {
         // Swarm has counted the retirement of a failed job, and each update since then, as a run without tasks.
         if let Some(run) = service.spec().failed_run() {
@@ -186,7 +186,7 @@ impl Task {
         let own = self.template();
         let wanted = service.spec().template();
         // Swarm keeps a task if only the placement has changed and its node still qualifies.
-        let is_placed = own.placement() == wanted.placement() || node.qualifies(service);
+        let is_placed = own.placement() == wanted.placement() || node.qualifies(service.spec());
         is_placed
             && REPLACING.iter().all(|key| own.0[key] == wanted.0[key])
             && own.force_update() == wanted.force_update()
@@ -216,8 +216,7 @@ impl Service {
 
 impl Node {
     /// Whether the node meets the service's constraints.
-    pub fn qualifies(&self, service: &Service) -> bool {
-        let mut constraints = service.spec().constraints();
-        !self.is_null() && constraints.all(|constraint| self.meets(constraint))
+    pub fn qualifies(&self, spec: &Spec) -> bool {
+        !self.is_null() && spec.constraints().all(|constraint| self.meets(constraint))
     }
 }

@@ -324,7 +324,8 @@ fn task(task: &Task, service: &Service, nodes: &NodeStates<'_>) -> service_healt
     };
     let is_pinned = (task.template().constraints()).any(|text| pinned_by(text).is_some());
     // A global service needs no task on a node that no longer meets its constraints, such as a promoted worker.
-    let is_excluded = !is_pinned && !description.is_null() && !description.qualifies(service);
+    let is_excluded =
+        !is_pinned && !description.is_null() && !description.qualifies(service.spec());
     if is_excluded && node_state == NodeState::Ready && service.spec().is_global() {
         node_state = NodeState::Drained;
     }

@@ -52,18 +52,17 @@ impl ReplicatedService {
     /// Reads a service as Docker lists it. `None`: it is not replicated.
     pub fn read(service: &Service, quiet: bool) -> Option<Self> {
         let replicas = Replicas::of_service(service)?;
-        let view = service;
-        let id = Some(view.id()).filter(|id| !id.is_empty())?;
-        let spec = view.spec();
-        let previous = view.previous_spec();
+        let id = Some(service.id()).filter(|id| !id.is_empty())?;
+        let spec = service.spec();
+        let previous = service.previous_spec();
         let follows_failover =
             previous.has_label(TEMPORARY_REPLICAS) || previous.has_label(PASSING);
         Some(Self {
             id: id.to_owned(),
             name: spec.name().to_owned(),
-            version: view.version(),
+            version: service.version(),
             replicas,
-            update: match view.update_state() {
+            update: match service.update_state() {
                 "" | "completed" | "rollback_completed" => UpdateState::Settled,
                 "updating" | "rollback_started" => UpdateState::Running,
                 _ => UpdateState::Paused,
@@ -75,7 +74,7 @@ impl ReplicatedService {
             scaled: spec.has_label(TEMPORARY_REPLICAS) && replicas.stand_ins == 0,
             half_way: service.is_half_way(),
             follows_failover,
-            counts_differ: view.running_tasks() != view.desired_tasks(),
+            counts_differ: service.running_tasks() != service.desired_tasks(),
             image_key: image_key(id, spec.image()),
             placement: spec.template().placement().clone(),
             demand: Demand::read(spec.template(), spec.ports()),
