@@ -42,6 +42,12 @@ pub struct Checkout {
     /// The project's directory within the repository.
     pub path: String,
     pub commit: String,
+    /// `None`: HEAD is detached, or a version before 0.9.0 has made the deploy.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub branch: Option<String>,
+    /// When the commit was made, in seconds since 1970.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub time: Option<u64>,
 }
 
 /// The commit from which a deploy was made, as the client reports it.
@@ -75,6 +81,22 @@ impl ProjectInputs {
             service_variables: &self.service_variables - &self.file_variables,
             ..self.clone()
         }
+    }
+}
+
+impl Checkout {
+    /// For a checkout that lacks the `deployed` commit in its history: returns the old and the new branch if the deploy
+    /// switches between them, and `None` if the checkout is outdated. `is_ancestor` is `None` if the clone does not
+    /// have the deployed commit at all. Only a later commit is then certain not to be its ancestor.
+    pub fn switched_branch<'c>(
+        &'c self,
+        deployed: &'c Self,
+        is_ancestor: Option<bool>,
+    ) -> Option<(&'c str, &'c str)> {
+        let old = deployed.branch.as_deref()?;
+        let new = self.branch.as_deref()?;
+        let is_ancestor = is_ancestor.unwrap_or(self.time <= deployed.time);
+        (old != new && !is_ancestor).then_some((old, new))
     }
 }
 

@@ -9,7 +9,7 @@ fn checkout(repository: &str, path: &str) -> Checkout {
     Checkout {
         repositories: set(repository),
         path: path.to_owned(),
-        commit: String::new(),
+        ..Checkout::default()
     }
 }
 
@@ -155,6 +155,31 @@ fn a_vanished_input_or_another_project_is_named() {
             "{expected}: {}",
             input_checks(edit)
         );
+    }
+}
+
+#[test]
+fn another_branch_is_outdated_only_if_it_may_precede_the_deployed_commit() {
+    let at = |branch: Option<&str>, time| Checkout {
+        branch: branch.map(str::to_owned),
+        time: Some(time),
+        ..Checkout::default()
+    };
+    let fix = Some("fix");
+    let main = Some("main");
+    let switch = Some(("fix", "main"));
+    for (deployed, now, is_ancestor, expected) in [
+        (fix, at(main, 1), Some(false), switch),
+        (fix, at(main, 9), Some(true), None),
+        (fix, at(main, 9), None, switch),
+        (fix, at(main, 5), None, None),
+        (main, at(main, 9), Some(false), None),
+        (None, at(main, 9), Some(false), None),
+        (fix, at(None, 9), Some(false), None),
+    ] {
+        let deployed = at(deployed, 5);
+        let found = now.switched_branch(&deployed, is_ancestor);
+        assert_eq!(found, expected, "{now:?} {is_ancestor:?}");
     }
 }
 

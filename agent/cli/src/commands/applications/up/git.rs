@@ -24,7 +24,11 @@ pub(super) fn checkout(directory: &str) -> Option<Checkout> {
     let mut lines = text.lines().map(str::to_owned);
     let remotes =
         git(directory, &["config", "--get-regexp", r"^remote\..*\.url$"]).unwrap_or_default();
+    let branch = git(directory, &["symbolic-ref", "--short", "HEAD"]);
+    let time = git(directory, &["log", "-1", "--no-show-signature", "--format=%ct"]);
     Some(Checkout {
+        branch: branch.map(|name| name.trim().to_owned()),
+        time: time.and_then(|seconds| seconds.trim().parse().ok()),
         commit: lines.next()?,
         path: lines.next().unwrap_or_default(),
         repositories: remotes
@@ -62,18 +66,25 @@ pub(super) fn has_commit(directory: &str, commit: &str) -> bool {
     is_hash && git(directory, &["cat-file", "-e", commit]).is_some()
 }
 
-/// Whether the checkout's commit is this commit's ancestor, and not the commit itself.
-pub(super) fn precedes(directory: &str, commit: &str) -> bool {
-    let is_ancestor =
-        |older, newer| git(directory, &["merge-base", "--is-ancestor", older, newer]).is_some();
-    has_commit(directory, commit) && is_ancestor("HEAD", commit) && !is_ancestor(commit, "HEAD")
+fn is_ancestor(directory: &str, older: &str, newer: &str) -> bool {
+    git(directory, &["merge-base", "--is-ancestor", older, newer]).is_some()
+}
+
+/// Whether this commit is in the checkout's history.
+pub(super) fn contains(directory: &str, commit: &str) -> bool {
+    has_commit(directory, commit) && is_ancestor(directory, commit, "HEAD")
+}
+
+/// Whether the checkout's commit is this commit's ancestor, and not the commit itself. `None`: the clone does not
+/// have this commit.
+pub(super) fn precedes(directory: &str, commit: &str) -> Option<bool> {
+    has_commit(directory, commit)
+        .then(|| is_ancestor(directory, "HEAD", commit) && !is_ancestor(directory, commit, "HEAD"))
 }
 
 /// Whether the checkout certainly lacks a commit in its history. A shallow clone cannot tell.
 pub(super) fn is_behind(directory: &str, commit: &str) -> bool {
     let is_complete = git(directory, &["rev-parse", "--is-shallow-repository"])
         .is_some_and(|answer| answer.trim() == "false");
-    is_complete
-        && !(has_commit(directory, commit)
-            && git(directory, &["merge-base", "--is-ancestor", commit, "HEAD"]).is_some())
+    is_complete && !contains(directory, commit)
 }

@@ -30,6 +30,7 @@ use self::build::BuildOptions;
 use self::local_data::LocalData;
 use self::questions::ChoiceOptions;
 use self::report::{Report, note_line};
+use self::risks::MissingCommit;
 use self::session::Session;
 use super::deploy_pins;
 use super::volume::pins;
@@ -112,7 +113,7 @@ impl Arguments {
             inputs: Some(input_checks::inputs(session)),
             commit: git::commit(directory),
             is_older_commit: deployed
-                .is_some_and(|deployed| git::precedes(directory, &deployed.commit)),
+                .is_some_and(|deployed| git::precedes(directory, &deployed.commit) == Some(true)),
             pull: &images.pull | &translation.pulled,
             unbuilt: images.unbuilt.clone(),
             remove_orphans: self.remove_orphans,
@@ -140,6 +141,7 @@ async fn deploy(arguments: &Arguments, connect: &Connect<'_>) -> Result<(), Fail
     let options = arguments.options()?;
     let is_operator = connect.restricted()?.is_none();
     let mut session = open_session(arguments, connect).await?;
+    let missing_commit = MissingCommit::find(&session);
     // The server refuses such a stack, and the plan shows what a conversion would change.
     let is_refused = session.state.command == Some(Command::Deploy) && !arguments.convert;
     let dry_run = arguments.dry_run || is_refused;
@@ -164,14 +166,19 @@ async fn deploy(arguments: &Arguments, connect: &Connect<'_>) -> Result<(), Fail
     let mut plan = stack.plan(query, &mut body).await?;
     add_lines(&mut plan, &session.project);
     let accept = risks::requested(arguments, &session, &mut plan);
-    let mut found = input_checks::find(&session, &translation, &request, &plan);
+    let mut found = Vec::new();
+    let mut news = data.notes.clone();
+    if let Some(missing) = missing_commit {
+        missing.add_to(&request.stack, &plan, &mut found, &mut news);
+    }
+    found.extend(input_checks::find(&session, &translation, &request, &plan));
     found.extend(risks::find(arguments, connect, &session, &request, &plan).await);
     found.extend(source_data::find(connect, is_operator, &translation, &plan).await);
     found.extend(data.risks.iter().cloned());
-    plan.problems.extend(found.iter().cloned());
+    // A mistake on this machine often causes the server's risks, so it comes first.
+    plan.problems.splice(..0, found.iter().cloned());
     plan.problems.extend(stacks::conversion(&plan, Command::Up));
     plan.mark_risks(true, &session.state.accepted_risks);
-    let mut news = data.notes.clone();
     news.extend(session.warnings(&translation, !found.is_empty()));
     let report = Report {
         stack: &session.project.name,

@@ -1,23 +1,88 @@
 //! Finds the risks that only this machine can see: an outdated checkout, and variables that are meant for another stack.
 
+use swarmer_compose::Note;
 use swarmer_plan::deploys::project::UpRequest;
 use swarmer_plan::problem_code::ProblemCode;
 use swarmer_plan::spec::labels::API_LABEL;
+use swarmer_plan::spec::stack::Stack;
 use swarmer_plan::stacks::stack_changes::{Change, StackPlan, StackProblem, name_in_file};
 
 use super::session::Session;
 use super::{Arguments, git};
 use crate::client::connect::Connect;
 use crate::client::projects;
+use crate::terminal::output;
 use crate::terminal::risks::Accept;
+use crate::terminal::table::clean;
 
 /// The server adds the label `swarmer.api` in a token's first deploy, which says nothing about the checkout.
-fn changes_project(plan: &StackPlan) -> bool {
-    let is_added = |change: &Change| change.key.last().is_some_and(|key| key == API_LABEL);
+fn changes_project(stack: &Stack, plan: &StackPlan) -> bool {
+    let adds_label =
+        |change: &Change| change.key == ["deploy", "labels", API_LABEL] && change.from.is_none();
     let mut own = plan.clone();
-    own.services
-        .retain(|service| service.changes.is_empty() || !service.changes.iter().all(is_added));
+    own.services.retain(|service| {
+        let spec = stack.services.get(&service.name);
+        let is_in_file = spec.is_some_and(|spec| spec.has_label(API_LABEL));
+        is_in_file || !matches!(service.changes.as_slice(), [only] if adds_label(only))
+    });
     own.changes()
+}
+
+/// What it means that the checkout does not contain the deployed commit.
+pub(super) enum MissingCommit {
+    Outdated(StackProblem),
+    OtherBranch(Note),
+}
+
+impl MissingCommit {
+    /// Warns of an outdated checkout at once, because it can cause any later failure, whose advice would mislead.
+    pub(super) fn find(session: &Session) -> Option<Self> {
+        let name = &session.project.name;
+        let directory = &session.project.directory;
+        let deployed = session.last_inputs()?.git?;
+        let commit = &deployed.commit;
+        // The branch of a preview is rebased all the time.
+        if session.state.is_preview || !git::is_behind(directory, commit) {
+            return None;
+        }
+        git::commit(directory)?;
+        let checkout = git::checkout(directory)?;
+        let is_ancestor = git::precedes(directory, commit);
+        if let Some((old, new)) = checkout.switched_branch(&deployed, is_ancestor) {
+            return Some(Self::OtherBranch(Note {
+                services: Vec::new(),
+                text: format!(
+                    "{name} switches from branch {old} to {new}, which does not contain the deployed commit {commit:.7}"
+                ),
+                is_warning: false,
+            }));
+        }
+        let code = ProblemCode::CheckoutOutdated;
+        output::note(&clean(&format!(
+            "warning: this checkout does not contain commit {commit:.7}, which {name} runs ({code}). Run `git pull` before you follow any other advice."
+        )));
+        Some(Self::Outdated(StackProblem::warning(
+            code,
+            format!(
+                "This deploy may undo commit {commit:.7}, which {name} runs. Run `git pull` first, unless that commit was squashed or rebased into this branch."
+            ),
+        )))
+    }
+
+    /// Adds the risk or the plan's line, unless the project changes nothing.
+    pub(super) fn add_to(
+        self,
+        stack: &Stack,
+        plan: &StackPlan,
+        risks: &mut Vec<StackProblem>,
+        news: &mut Vec<Note>,
+    ) {
+        match self {
+            _ if !changes_project(stack, plan) => {}
+            Self::Outdated(risk) => risks.push(risk),
+            Self::OtherBranch(line) => news.push(line),
+        }
+    }
 }
 
 /// A plan that changes nothing has none of these risks.
@@ -32,20 +97,12 @@ pub(super) async fn find(
     let state = &session.state;
     let name = &session.project.name;
     let mut found = Vec::new();
-    if !changes_project(plan) {
+    if !changes_project(&request.stack, plan) {
         return found;
     }
     let before = session.last_inputs().unwrap_or_default();
     let uses = &project.uses;
     let is_first = state.command.is_none();
-    // The branch of a preview is rebased all the time.
-    if let Some(old) = before.git.as_ref()
-        && request.commit.is_some()
-        && !state.is_preview
-        && git::is_behind(&project.directory, &old.commit)
-    {
-        found.push(StackProblem::warning(ProblemCode::CheckoutOutdated, format!("{name} runs commit {:.7}, which this checkout does not contain, so this deploy may undo it. Run `git pull` first, unless that commit was squashed or rebased into this branch.", old.commit)));
-    }
     if let Some(names) = request
         .inputs
         .as_ref()
@@ -150,5 +207,40 @@ pub(super) fn requested(arguments: &Arguments, session: &Session, plan: &mut Sta
         arguments.accept.with(ProblemCode::HostDropped)
     } else {
         arguments.accept.clone()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+    use swarmer_plan::spec::Spec;
+    use swarmer_plan::stacks::stack_changes::service_changes;
+
+    use super::*;
+
+    #[test]
+    fn only_a_label_that_the_server_adds_is_no_change_of_the_project() {
+        let spec = |access: Option<&str>| {
+            let labels = access.map_or(json!({}), |access| json!({ API_LABEL: access }));
+            Spec(json!({ "Labels": labels }))
+        };
+        for (running, in_file, planned, expected) in [
+            (None, None, Some("catalog"), false),
+            (Some("off"), Some("read"), Some("read"), true),
+            (None, Some("read"), Some("read"), true),
+            (Some("off"), None, None, true),
+            (Some("off"), None, Some("catalog"), true),
+        ] {
+            let stack = Stack {
+                services: [("web".to_owned(), spec(in_file))].into(),
+                ..Stack::default()
+            };
+            let plan = StackPlan {
+                services: vec![service_changes("web", Some(&spec(running)), &spec(planned))],
+                ..StackPlan::default()
+            };
+            let found = changes_project(&stack, &plan);
+            assert_eq!(found, expected, "{running:?} to {planned:?}");
+        }
     }
 }
