@@ -73,6 +73,15 @@ impl ProjectOptions {
             .map_err(Failure::Config)
     }
 
+    /// Loads the project from other files than those on the disk. `None`: they are no valid project.
+    pub(crate) fn load_from(
+        &self,
+        file: &impl Fn(&str) -> Result<Option<Vec<u8>>, String>,
+    ) -> Option<LoadedProject> {
+        let loaded = self.with_project(|project| Project { file, ..*project }.load());
+        loaded.ok()?.ok()
+    }
+
     /// Loads the project with the profile that this service needs. `None`: the project has no such service.
     pub(crate) fn load_with(&self, service: &str) -> Result<Option<LoadedProject>, Failure> {
         let mut project = self.load()?;
@@ -129,7 +138,7 @@ pub(crate) fn full_name(short: &str) -> Option<String> {
     ))
 }
 
-fn read(path: &str) -> Result<Option<Vec<u8>>, String> {
+pub(crate) fn read(path: &str) -> Result<Option<Vec<u8>>, String> {
     match bounded::read(path, PROJECT_FILE_LIMIT) {
         Ok(content) => Ok(Some(content)),
         Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) => {

@@ -34,6 +34,8 @@ const _: fn(UpRequest) = |request| {
         is_older_commit: _,
         // They can only refuse this deploy, and the stack remembers a bounded number of their checksums.
         risks: _,
+        // They only waive a risk that the client could accept anyway.
+        removed_hosts: _,
     } = request;
 };
 

@@ -172,6 +172,9 @@ pub struct UpRequest {
     /// The commit is an ancestor of the deployed one, which therefore stays on record if nothing changes.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub is_older_commit: bool,
+    /// The host names, without paths, that the commits after the deployed one have removed from the labels.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub removed_hosts: BTreeSet<String>,
     /// The revision of the stored variables that the command has used, or 0.
     pub variables: u64,
     /// [`ProjectState::now`] when the command began.

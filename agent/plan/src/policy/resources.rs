@@ -9,7 +9,7 @@ use serde_json::Value;
 use super::images;
 use super::specs::{has_driver_options, is_empty, is_reserved_label};
 use crate::access::containers::is_restriction;
-use crate::proxy::{auth_service_names, misspelled, of_traefik, sites};
+use crate::proxy::{auth_service_names, claimed_places, misspelled};
 use crate::services::registrator::{claimed_names, given_names, given_routes, metadata_of};
 use crate::spec::Spec;
 use crate::spec::json::{container_spec, entries, items, labels, string};
@@ -218,20 +218,8 @@ pub(super) fn claims(spec: &Spec) -> BTreeSet<Resource> {
         let protocol = protocol.unwrap_or("tcp").to_lowercase();
         add(Kind::Port, &format!("{number}/{protocol}"));
     }
-    let service = [as_service(spec)];
-    for site in sites(&service, None)
-        .sites
-        .into_iter()
-        .chain(of_traefik(&service, None))
-    {
-        for place in site
-            .places
-            .iter()
-            .map(ToString::to_string)
-            .chain(site.redirects)
-        {
-            add(Kind::Host, &place);
-        }
+    for place in claimed_places(spec) {
+        add(Kind::Host, &place);
     }
     all
 }

@@ -8,6 +8,7 @@ mod certificate_retry;
 mod certificates;
 mod diagnosis;
 mod draining;
+mod host_names;
 mod label_values;
 mod labels;
 mod preflight;
@@ -30,6 +31,7 @@ pub use certificates::{
 };
 pub use diagnosis::{PROXY_UNREACHABLE, STARTUP, Unreachable, diagnose};
 pub use draining::{DRAINING, Draining, drain_poll_interval, stopping_containers};
+pub use host_names::claimed_places;
 pub(crate) use labels::misspelled;
 pub use labels::{CREATED, REPLICAS, is_ours};
 pub use preflight::Preflight;

@@ -25,7 +25,10 @@ pub(super) fn checkout(directory: &str) -> Option<Checkout> {
     let remotes =
         git(directory, &["config", "--get-regexp", r"^remote\..*\.url$"]).unwrap_or_default();
     let branch = git(directory, &["symbolic-ref", "--short", "HEAD"]);
-    let time = git(directory, &["log", "-1", "--no-show-signature", "--format=%ct"]);
+    let time = git(
+        directory,
+        &["log", "-1", "--no-show-signature", "--format=%ct"],
+    );
     Some(Checkout {
         branch: branch.map(|name| name.trim().to_owned()),
         time: time.and_then(|seconds| seconds.trim().parse().ok()),
@@ -71,8 +74,13 @@ fn is_ancestor(directory: &str, older: &str, newer: &str) -> bool {
 }
 
 /// Whether this commit is in the checkout's history.
-pub(super) fn contains(directory: &str, commit: &str) -> bool {
+fn contains(directory: &str, commit: &str) -> bool {
     has_commit(directory, commit) && is_ancestor(directory, commit, "HEAD")
+}
+
+/// Whether this commit is an ancestor of the checkout's commit, and not that commit itself.
+pub(super) fn follows(directory: &str, commit: &str) -> bool {
+    contains(directory, commit) && !is_ancestor(directory, "HEAD", commit)
 }
 
 /// Whether the checkout's commit is this commit's ancestor, and not the commit itself. `None`: the clone does not
@@ -87,4 +95,11 @@ pub(super) fn is_behind(directory: &str, commit: &str) -> bool {
     let is_complete = git(directory, &["rev-parse", "--is-shallow-repository"])
         .is_some_and(|answer| answer.trim() == "false");
     is_complete && !contains(directory, commit)
+}
+
+/// Returns the content of a regular file in a commit, or `None` if the commit has no such file.
+pub(super) fn file(directory: &str, commit: &str, path: &str) -> Option<String> {
+    let entry = git(directory, &["ls-tree", commit, "--", path])?;
+    let object = entry.strip_prefix("100")?.split_whitespace().nth(2)?;
+    git(directory, &["cat-file", "blob", object])
 }

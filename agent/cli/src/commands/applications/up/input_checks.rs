@@ -15,7 +15,7 @@ use super::session::Session;
 use crate::client::project::ProjectOptions;
 use crate::terminal::table::clean;
 
-fn names(all: &BTreeMap<String, bool>, is_present: bool) -> BTreeSet<String> {
+pub(super) fn names(all: &BTreeMap<String, bool>, is_present: bool) -> BTreeSet<String> {
     let found = all.iter().filter(|(_, value)| **value == is_present);
     found.map(|(name, _)| name.clone()).collect()
 }

@@ -12,6 +12,7 @@ mod local_data;
 mod local_files;
 pub(super) mod one_service;
 mod questions;
+mod removals;
 mod report;
 mod risks;
 mod session;
@@ -29,6 +30,7 @@ use swarmer_plan::stacks::stack_changes::{StackPlan, name_in_file};
 use self::build::BuildOptions;
 use self::local_data::LocalData;
 use self::questions::ChoiceOptions;
+use self::removals::Removals;
 use self::report::{Report, note_line};
 use self::risks::MissingCommit;
 use self::session::Session;
@@ -241,6 +243,10 @@ async fn open_session(arguments: &Arguments, connect: &Connect<'_>) -> Result<Se
     }
     let mut session = Session::open(connect, project).await?;
     session.variables = options.stored.revision;
+    if let Some(deployed) = session.last_inputs().and_then(|inputs| inputs.git) {
+        let found = Removals::find(&options, &session.project.directory, &deployed.commit);
+        session.removals = found.unwrap_or_default();
+    }
     check_role(arguments, &session, connect)?;
     session.select(&arguments.services, !arguments.no_deps)?;
     Ok(session)

@@ -12,6 +12,7 @@ use swarmer_plan::spec::choices::ImageFacts;
 use swarmer_plan::stacks::stack_changes::name_in_file;
 
 use super::local_files::Disk;
+use super::removals::Removals;
 use crate::client::connect::Connect;
 use crate::client::{cluster_status, projects};
 use crate::failure::Failure;
@@ -29,6 +30,7 @@ pub(super) struct Session {
     selected: Option<BTreeSet<String>>,
     /// The revision of the stored variables with which the project was loaded, or 0.
     pub(super) variables: u64,
+    pub(super) removals: Removals,
 }
 
 impl Session {
@@ -73,6 +75,7 @@ impl Session {
             reserved_ports,
             selected: None,
             variables: 0,
+            removals: Removals::default(),
         })
     }
 
@@ -85,6 +88,7 @@ impl Session {
             reserved_ports: BTreeMap::new(),
             selected: None,
             variables: 0,
+            removals: Removals::default(),
         }
     }
 
@@ -170,9 +174,11 @@ impl Session {
         if !exists {
             return None;
         }
-        let inputs = self.state.inputs.as_ref()?;
+        let mut inputs = self.state.inputs.clone()?;
+        inputs.variables = &inputs.variables - &self.removals.variables;
+        inputs.service_variables = &inputs.service_variables - &self.removals.service_variables;
         Some(match self.variables {
-            0 => inputs.clone(),
+            0 => inputs,
             _ => inputs.without_file_variables(),
         })
     }
@@ -228,6 +234,7 @@ impl Session {
             is_partial: self.selected.is_some(),
             started: self.state.now,
             variables: self.variables,
+            removed_hosts: self.removals.hosts.clone(),
             orphans: self
                 .state
                 .services
