@@ -22,7 +22,7 @@ pub const REPLICAS: &str = "swarmer:replicas";
 
 pub(super) const HOST: &str = "swarmer.host";
 const PORT: &str = "swarmer.port";
-const REDIRECT: &str = "swarmer.redirect";
+pub(super) const REDIRECT: &str = "swarmer.redirect";
 pub(super) const ALLOW: &str = "swarmer.allow";
 pub(super) const LOGIN: &str = "swarmer.login";
 const REMOVE_LOGIN_HEADER: &str = "swarmer.login.remove-header";

@@ -31,7 +31,7 @@ pub use certificates::{
 };
 pub use diagnosis::{PROXY_UNREACHABLE, STARTUP, Unreachable, diagnose};
 pub use draining::{DRAINING, Draining, drain_poll_interval, stopping_containers};
-pub use host_names::claimed_places;
+pub use host_names::{claimed_places, drop_taken_hosts};
 pub(crate) use labels::misspelled;
 pub use labels::{CREATED, REPLICAS, is_ours};
 pub use preflight::Preflight;

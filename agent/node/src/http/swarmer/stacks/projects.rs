@@ -15,7 +15,7 @@ use swarmer_plan::deploys::project::{
     own_volumes, validate,
 };
 use swarmer_plan::deploys::verdict::Verdict;
-use swarmer_plan::proxy::Setting;
+use swarmer_plan::proxy::{Setting, drop_taken_hosts};
 use swarmer_plan::spec::choices::ImageFacts;
 use swarmer_plan::spec::environment::TemplateAuthor;
 use swarmer_plan::spec::labels::IMAGE_LABEL;
@@ -113,6 +113,8 @@ pub(crate) async fn up(api: Api, request: Request) -> Outcome {
     if let Some(setting) = &proxy {
         setting.check().map_err(Problem::Bad)?;
     }
+    let present = swarmer_plan::swarm::services(&api.store().state())?;
+    drop_taken_hosts(&mut input.stack, &input.settings.choices, &present);
     let mut others = None;
     if input.is_partial {
         others = other_services(&api, &input).await?;
