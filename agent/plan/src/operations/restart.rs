@@ -1,8 +1,13 @@
 //! Decides when the restart or the scaling of a service has finished.
 
+use std::time::Duration;
+
 use super::task::Task;
 use crate::health::service_health::Health;
 use crate::spec::task::TaskState;
+
+/// For this long after a restore, a service's health may still show the failures of the tasks that it has lost.
+const RESTORE_GRACE: Duration = Duration::from_secs(30);
 
 #[derive(Debug, PartialEq, Eq)]
 pub enum Progress {
@@ -19,6 +24,15 @@ pub fn progress(health: Health, reason: Option<&str>, outdated: usize) -> Progre
         (Health::Starting, _) => Progress::Waiting(reason),
         (_, 0) => Progress::Done,
         (_, _) => Progress::Waiting("its previous tasks are stopping".to_owned()),
+    }
+}
+
+/// The progress of a service that lacks replicas, when a restore of its data ended `elapsed` ago.
+pub fn progress_after_restore(health: Health, reason: Option<&str>, elapsed: Duration) -> Progress {
+    if health == Health::Failing && elapsed < RESTORE_GRACE {
+        progress(Health::Starting, None, 0)
+    } else {
+        progress(health, reason, 0)
     }
 }
 
@@ -53,6 +67,23 @@ mod tests {
             progress(Health::Failing, Some("exit 1"), 1),
             Progress::Failed("exit 1".into())
         );
+    }
+
+    #[test]
+    fn a_restore_gives_a_failing_service_time_to_start() {
+        let starting = || Progress::Waiting("its tasks are starting".into());
+        for (health, seconds, expected) in [
+            (Health::Failing, 29, starting()),
+            (Health::Failing, 30, Progress::Failed("why".into())),
+            (Health::Starting, 90, Progress::Waiting("why".into())),
+            (Health::Completed, 0, Progress::Done),
+        ] {
+            let elapsed = Duration::from_secs(seconds);
+            assert_eq!(
+                progress_after_restore(health, Some("why"), elapsed),
+                expected
+            );
+        }
     }
 
     #[test]

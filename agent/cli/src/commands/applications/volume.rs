@@ -6,6 +6,7 @@ mod backups;
 pub(crate) mod pins;
 mod ports;
 mod replicate;
+mod restarted;
 mod restore;
 mod several;
 

@@ -17,6 +17,7 @@ use swarmer_runtime::http_client::{AgentClient, escape};
 use swarmer_runtime::task::clock;
 
 use super::backups::{self, companions, names};
+use super::restarted;
 use crate::client::poll::{self, Poll};
 use crate::client::volumes::{VOLUMES, path, wait_for_job};
 use crate::client::{connect, projects};
@@ -96,6 +97,7 @@ pub(super) async fn run(
     let earlier = undo_state(client, volume).await.unwrap_or_default().next;
     connect::put(client, &(path("-restore", volume) + &query), "").await?;
     let done = wait_for_job(client, volume, VolumeJobKind::Restore).await?;
+    restarted::wait(client, std::slice::from_ref(&done)).await;
     if json {
         return output::json(&done);
     }
@@ -313,6 +315,7 @@ async fn undo(
     let route = format!("{}?time={}", path("-undo", volume), point.time);
     connect::put(client, &route, "").await?;
     let done = wait_for_job(client, volume, VolumeJobKind::Restore).await?;
+    restarted::wait(client, std::slice::from_ref(&done)).await;
     if json {
         return output::json(&done);
     }

@@ -13,7 +13,7 @@ use super::backups::{names, restore_effects, with_companions};
 use super::restore::{
     RestoreArguments, print_set_aside, print_undone_jobs, undo_effects, undo_state, when,
 };
-use super::{BackupArguments, ReplicateArguments, VolumeCommand, move_query, report};
+use super::{BackupArguments, ReplicateArguments, VolumeCommand, move_query, report, restarted};
 use crate::client::connect;
 use crate::client::volumes::{VOLUMES, path, wait_for_job};
 use crate::failure::Failure;
@@ -174,6 +174,7 @@ impl Several<'_> {
     ) -> Result<Results, Failure> {
         connect::put(self.client, route, json!(times).to_string()).await?;
         let results = self.wait(times.keys(), VolumeJobKind::Restore).await;
+        restarted::wait(self.client, &results.done).await;
         if self.json {
             output::json(&results.done)?;
         } else {
