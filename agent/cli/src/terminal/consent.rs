@@ -44,6 +44,17 @@ impl Consent {
     /// Shows `costs` and asks whether to do `act`. A script needs `--yes`. With `json`, the costs are not printed on
     /// standard output.
     pub fn confirm(self, act: &str, costs: &[String], json: bool) -> Result<(), Failure> {
+        self.confirm_or_add("--yes", act, costs, json)
+    }
+
+    /// Like [`Self::confirm`]. A refusal recommends `flags`, which must make the question unnecessary.
+    pub(crate) fn confirm_or_add(
+        self,
+        flags: &str,
+        act: &str,
+        costs: &[String],
+        json: bool,
+    ) -> Result<(), Failure> {
         let text = together(costs);
         if self.yes {
             return if json {
@@ -59,13 +70,13 @@ impl Consent {
                 "Add --yes to confirm.",
             ));
         }
-        ask(act, &text)
+        ask(act, &text, flags)
     }
 
     /// Like [`Self::confirm`], but a script continues without `--yes`.
     pub(crate) fn confirm_if_interactive(self, act: &str, costs: &[String]) -> Result<(), Failure> {
         if self.is_interactive() {
-            ask(act, &together(costs))?;
+            ask(act, &together(costs), "--yes")?;
         }
         Ok(())
     }
@@ -159,13 +170,13 @@ pub(crate) fn is_yes(answer: &str) -> bool {
     matches!(answer, "y" | "Y" | "yes")
 }
 
-fn ask(act: &str, text: &str) -> Result<(), Failure> {
+fn ask(act: &str, text: &str, flags: &str) -> Result<(), Failure> {
     if is_yes(&prompt(&format!("{text}{act}? [y/N] "))?) {
         Ok(())
     } else {
         Err(Failure::new(
             "nothing was changed",
-            "Answer y, or add --yes.",
+            format!("Answer y, or add {flags}."),
         ))
     }
 }

@@ -57,7 +57,8 @@ impl Consent {
             output::note(&clean(&risk.to_string()));
         }
         if !is_settled {
-            self.confirm(question.act, &[], false)?;
+            let flags = accept.missing_flags(risks, question.is_always_asked);
+            self.confirm_or_add(&flags, question.act, &[], false)?;
         }
         let mut accepted = Accepted::of(risks);
         accepted.0.extend(accept.codes.iter().cloned());
@@ -105,6 +106,14 @@ impl Accept {
         }
     }
 
+    /// The flags that answer a question about these risks in advance.
+    pub(crate) fn missing_flags(&self, risks: &[Risk], is_always_asked: bool) -> String {
+        let open = self.open_risks(risks, Consent::NOT_GIVEN);
+        let yes = is_always_asked.then(|| "--yes".to_owned());
+        let accept = (!open.is_empty()).then(|| format!("--accept {}", Accepted::of(&open)));
+        Vec::from_iter(yes.into_iter().chain(accept)).join(" ")
+    }
+
     /// The risks that no flag accepts.
     fn open_risks(&self, risks: &[Risk], yes: Consent) -> Vec<Risk> {
         let is_accepted = |risk: &&Risk| {
@@ -124,6 +133,20 @@ mod tests {
     use swarmer_plan::problem_code::ProblemCode;
 
     use super::*;
+
+    #[test]
+    fn a_declined_question_recommends_flags_that_suffice() {
+        let risks = [Risk::new(ProblemCode::VolumeAbandoned, "")];
+        let none = Accept::default();
+        let accepted = none.with(ProblemCode::VolumeAbandoned);
+        for (accept, is_always_asked, flags) in [
+            (&none, false, "--accept volume_abandoned"),
+            (&none, true, "--yes --accept volume_abandoned"),
+            (&accepted, true, "--yes"),
+        ] {
+            assert_eq!(accept.missing_flags(&risks, is_always_asked), flags);
+        }
+    }
 
     #[test]
     fn yes_accepts_only_the_risks_that_it_always_has() {

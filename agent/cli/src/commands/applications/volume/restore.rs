@@ -66,7 +66,8 @@ impl RestoreArguments {
             self.accept.require(risks, self.yes)?;
         }
         costs.extend(risks.iter().map(Risk::to_string));
-        self.yes.confirm(act, &costs, json)?;
+        let flags = self.accept.missing_flags(risks, true);
+        self.yes.confirm_or_add(&flags, act, &costs, json)?;
         Ok(Accepted::of(risks))
     }
 }
