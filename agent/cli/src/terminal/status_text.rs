@@ -53,7 +53,7 @@ pub(crate) fn render(status: &ClusterStatus, answering: Option<&[bool]>) -> Stri
     };
     let summary = paint(colour, clean(&health::summary(&status.findings)));
     let _ = writeln!(text, "health    {summary}");
-    describe_all(&mut text, &status.findings);
+    describe_all(&mut text, &health::group_lost_volumes(status));
     if status.cluster.is_none() {
         return text;
     }
@@ -65,10 +65,14 @@ pub(crate) fn render(status: &ClusterStatus, answering: Option<&[bool]>) -> Stri
     text
 }
 
-/// Each cause, with its consequences indented below it, and then its steps.
+/// Each cause, with its steps, and then its consequences indented below it.
 pub(crate) fn describe_all(text: &mut String, findings: &[Finding]) {
     for (cause, consequences) in health::by_cause(findings) {
         describe(text, cause);
+        if !cause.steps.is_empty() {
+            let _ = writeln!(text, "{:<10}What to do:", "");
+        }
+        steps(text, cause, 10);
         if !consequences.is_empty() {
             let _ = writeln!(text, "{:<10}Consequences:", "");
         }
@@ -77,10 +81,6 @@ pub(crate) fn describe_all(text: &mut String, findings: &[Finding]) {
             details(text, finding, 12);
             steps(text, finding, 12);
         }
-        if !cause.steps.is_empty() {
-            let _ = writeln!(text, "{:<10}What to do:", "");
-        }
-        steps(text, cause, 10);
     }
 }
 
@@ -281,7 +281,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_steps_follow_what_is_affected() {
+    fn the_steps_precede_what_is_affected() {
         let node = Finding::fails(FindingCode::default(), "w1", "is unreachable")
             .steps(["Restart.", "Remove."]);
         let service = Finding::fails(FindingCode::default(), "db", "is down").caused_by(&node);
@@ -289,11 +289,11 @@ mod tests {
         describe_all(&mut text, &[node, service]);
         let lines: Vec<&str> = text.lines().skip(2).map(str::trim).collect();
         let expected = [
-            "Consequences:",
-            "- db is down",
             "What to do:",
             "1. Restart.",
             "2. Remove.",
+            "Consequences:",
+            "- db is down",
         ];
         assert_eq!(lines, expected);
     }

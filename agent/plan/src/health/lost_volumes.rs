@@ -1,7 +1,7 @@
 //! Adds to the finding about a dead node what its volumes mean for the applications, and how to bring them back. An
 //! alert shows only that finding in full.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use swarmer_core::model::{
     ClusterStatus, Finding, FindingCode, FindingSubject, UnixMillis, duration, list,
@@ -104,6 +104,36 @@ pub fn explain_lost_volumes(
     status.findings = findings;
 }
 
+/// Returns the findings with a single one for the volumes that a stack has on an unreachable node. The node's finding
+/// has their backups and the remedy.
+pub fn group_lost_volumes(status: &ClusterStatus) -> Vec<Finding> {
+    let mut groups = BTreeMap::<_, Vec<String>>::new();
+    for volume in pinned(status) {
+        let subject = FindingSubject::Volume(volume.name.clone());
+        let finding = status.findings.iter().find(|finding| {
+            finding.code == FindingCode::VolumeNodeUnreachable && finding.subject == subject
+        });
+        if let Some((finding, stack)) = finding.zip(volume.stack) {
+            let group = groups.entry((&finding.cause, stack)).or_default();
+            group.push(volume.name);
+        }
+    }
+    let mut findings = status.findings.clone();
+    for ((cause, stack), names) in groups.into_iter().filter(|(_, names)| names.len() > 1) {
+        findings.retain(|finding| {
+            finding.code != FindingCode::VolumeNodeUnreachable
+                || !matches!(&finding.subject, FindingSubject::Volume(name) if names.contains(name))
+        });
+        let problem = format!("has unavailable volumes: {}", names.join(", "));
+        let subject = FindingSubject::Stack(stack);
+        findings.push(Finding {
+            cause: cause.clone(),
+            ..Finding::fails(FindingCode::VolumeNodeUnreachable, subject, problem)
+        });
+    }
+    findings
+}
+
 fn append(text: &mut String, sentence: &str) {
     *text = format!("{text} {sentence}").trim().to_owned();
 }
@@ -157,14 +187,14 @@ mod tests {
     use super::super::tests::{report, whole};
     use super::*;
 
-    /// The finding with this code, after `change` has happened to w1, which has the volumes of the stack `shop`.
-    fn explained(code: FindingCode, change: fn(&mut ClusterStatus)) -> Finding {
+    /// The status after `change` has happened to w1, which has the volumes of the stack `shop`.
+    fn status_after(change: fn(&mut ClusterStatus)) -> ClusterStatus {
         let mut status = whole();
         let node = NodeId::from_u128(7);
         status.members[3].id = node;
         let volume = |name: &str, age: Option<u64>| {
             let backup = |age| json!({ "time": status.time - Duration::from_millis(age), "snapshot": "a", "paused": 0, "asked": false });
-            json!({ "name": name, "home": "w1", "node": node, "services": [name], "newest": age.map(backup) })
+            json!({ "name": name, "stack": age.and(Some("shop")), "home": "w1", "node": node, "services": [name], "newest": age.map(backup) })
         };
         let volumes = json!([
             volume("shop_db", Some(20_000)),
@@ -180,8 +210,27 @@ mod tests {
                 .map(|service| (service.to_owned(), format!("https://{service}")))
                 .into(),
         });
-        let mut all = status.findings.into_iter();
+        status
+    }
+
+    fn explained(code: FindingCode, change: fn(&mut ClusterStatus)) -> Finding {
+        let mut all = status_after(change).findings.into_iter();
         all.find(|finding| finding.code == code).unwrap()
+    }
+
+    #[test]
+    fn the_volumes_of_a_stack_share_one_finding() {
+        let status = status_after(|status| status.members[3].status = "failed".into());
+        let mut grouped = group_lost_volumes(&status);
+        grouped.retain(|finding| finding.code == FindingCode::VolumeNodeUnreachable);
+        assert_eq!(
+            Vec::from_iter(grouped.iter().map(Finding::to_string)),
+            [
+                "volume shop_new is unavailable: node w1 is unreachable",
+                "stack shop has unavailable volumes: shop_db, shop_files",
+            ]
+        );
+        assert_eq!(grouped[1].cause.as_deref(), Some("w1 is unreachable"));
     }
 
     #[test]

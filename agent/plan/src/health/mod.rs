@@ -45,7 +45,7 @@ use swarmer_core::model::{
 pub use causes::by_cause;
 pub use exits::{ExitKind, FailedService, SWARM_EXITS};
 pub use keys::deployer_can_write;
-pub use lost_volumes::{Applications, explain_lost_volumes};
+pub use lost_volumes::{Applications, explain_lost_volumes, group_lost_volumes};
 pub use offsite::backups_line;
 pub use routes::failing_routes;
 
