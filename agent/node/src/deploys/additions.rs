@@ -27,7 +27,8 @@ impl Deploys {
             is_from_token,
             &options.context.protected,
         );
-        let notice = (!losing.is_empty()).then(|| {
+        let has_keys = !self.store.state().kv().is_empty();
+        let notice = (has_keys && !losing.is_empty()).then(|| {
             let what = format!(
                 "After this deploy, the containers of {} can no longer read keys on port 8500. To allow that, an operator must deploy the service with the label `{API_LABEL}: read`.",
                 losing.join(", ")

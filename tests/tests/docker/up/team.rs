@@ -117,6 +117,7 @@ fn check_rotation(cluster: &Cluster) -> Result<()> {
     ann.fails("env rm MAIL", "environment.TO still uses")?;
     bob.run("up")?;
     shows(&ann, "shop", "v2 live-new")?;
+    ann.run("kv put shop/mode live")?;
     pipeline.prints("up --strict", "can no longer read keys")?;
     pipeline.prints("up --strict", "nothing has changed")?;
     pipeline.run("stack rollback 1 --yes")?;
