@@ -40,7 +40,7 @@ pub(crate) struct BuildOptions {
     /// Build images even if their contexts have not changed
     #[arg(long)]
     build: bool,
-    /// Build with this machine's Docker Engine and upload the images, instead of building on a node. A deployer token always does
+    /// Build with this machine's Docker Engine and upload the images, instead of building on a node. A deployer or maintainer token always does
     #[arg(long)]
     build_local: bool,
     /// Build images without BuildKit's cache

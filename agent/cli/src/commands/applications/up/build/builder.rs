@@ -50,7 +50,7 @@ impl Builder<'_> {
     pub(super) async fn build_as_deployer(&self, image: &str) -> Result<(), Failure> {
         if !succeeds(&["version"]).await {
             return Err(Failure::new(
-                "a deployer builds images on its own machine, but `docker version` cannot reach a Docker Engine",
+                "with a deployer or maintainer token, images are built on this machine, but `docker version` cannot reach a Docker Engine",
                 "Start Docker and check that your user may use it, or replace `build` with an `image` that you have pushed.",
             ));
         }
