@@ -211,6 +211,20 @@ fn problems_do_not_quote_secret_values() {
 }
 
 #[test]
+fn a_log_may_quote_the_plain_names_in_a_masked_script() {
+    let keys = "command: [sh, -c, 'export PGPASSWORD=swordfish; load orders $VALUE tuna']";
+    let mut wanted = stack(keys, "a1B2");
+    let known = ("FISH".to_owned(), Some("tuna".to_owned()));
+    wanted.other_variables.extend([known]);
+    let mut log = r#"no relation "orders" for "swordfish", "a1B2" or "tuna""#.to_owned();
+    mask_texts(&wanted, [&mut log]);
+    assert_eq!(
+        log,
+        r#"no relation "orders" for (hidden), (hidden) or (hidden)"#
+    );
+}
+
+#[test]
 fn the_history_stores_nothing_that_the_plan_masks() {
     let keys = "command: $VALUE, env_file: app.env, labels: {a: $VALUE}, volumes: ['share:/share'], \
                 healthcheck: {test: $VALUE}, logging: {options: {a: $VALUE}}, deploy: {labels: {a: $VALUE}}";

@@ -167,13 +167,14 @@ impl<'s> Source<'s> {
             let text = change.to.as_deref()?;
             let secret = text.get(free_text_start(&change.key, text)?..)?;
             let is_public = self.origin(&change.key, text) == Origin::Public;
-            (!is_public).then_some((change.key.last()?.as_str(), secret))
+            (!is_public).then_some((change.key.as_slice(), secret))
         });
-        let mut secrets: Vec<(&str, &str)> = secrets.collect();
+        let mut secrets: Vec<(&[String], &str)> = secrets.collect();
         // One secret may contain another, as a URL contains its password.
         secrets.sort_by_key(|(_, secret)| Reverse(secret.len()));
         let mut message = message.to_owned();
-        for (name, secret) in secrets.iter().copied() {
+        for (key, secret) in secrets.iter().copied() {
+            let name = key.last().map_or("", String::as_str);
             let escaped = secret.escape_debug().to_string().replace("\\'", "'");
             for form in [secret, &escaped] {
                 message = message.replace(&format!("{name}={form}"), &format!("{name}={HIDDEN}"));
@@ -185,12 +186,26 @@ impl<'s> Source<'s> {
         // A message may quote only a part, such as one element of a list or one word of a template.
         let quoted: Vec<String> = message.split('"').skip(1).map(str::to_owned).collect();
         for part in quoted {
-            let is_secret = secrets.iter().any(|(_, secret)| secret.contains(&part));
+            let is_secret = secrets.iter().any(|(key, secret)| {
+                secret.contains(&part) && !(is_command(key) && self.is_plain_name(&part, secret))
+            });
             if is_secret && part.contains(char::is_alphanumeric) {
                 message = message.replace(&format!("\"{part}\""), HIDDEN);
             }
         }
         message
+    }
+
+    /// Whether a part of a script is a name, such as a table's. A script is masked for a variable or a credential in
+    /// it, and not for its other words.
+    fn is_plain_name(&self, part: &str, script: &str) -> bool {
+        let is_name = |c: char| c.is_ascii_lowercase() || c == '_' || c == '.';
+        let variables = self.stack.iter().flat_map(|stack| &stack.other_variables);
+        let mut values = variables.filter_map(|(_, value)| value.as_deref());
+        let mut statements = script.split(['\n', ';']);
+        part.chars().all(is_name)
+            && !values.any(|value| value.contains(part))
+            && !statements.any(|text| text.contains(part) && is_credential("", text))
     }
 
     /// Whether the text is part of the service's name or image, or of a URL of the stack. Masking it there would
