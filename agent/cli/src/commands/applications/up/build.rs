@@ -107,6 +107,7 @@ pub(super) async fn images(
         nodes,
         engines,
         data: data_directories(translation, Path::new(&session.project.directory)),
+        compose_files: session.project.files.iter().map(PathBuf::from).collect(),
         translation,
         deployed: &session.state.services,
         options,
@@ -115,7 +116,9 @@ pub(super) async fn images(
     let mut contexts = Vec::new();
     let mut listings = Listings::default();
     for build in &translation.builds {
-        let context = builds.context(build, &mut listings).await?;
+        let context = builds
+            .context(build, &builds.compose_files, &mut listings)
+            .await?;
         refuse_built_bases(build, &context, &translation.builds)?;
         contexts.push(context);
     }
@@ -166,6 +169,7 @@ struct Builds<'o> {
     /// The Swarm's nodes, as Docker lists them.
     nodes: Vec<Node>,
     data: Vec<PathBuf>,
+    compose_files: Vec<PathBuf>,
     translation: &'o Translation,
     /// The image of each service that exists now.
     deployed: &'o BTreeMap<String, String>,
@@ -180,13 +184,22 @@ impl Builds<'_> {
         named.unwrap_or_else(|| platform::most_common(&self.nodes, &specs.collect::<Vec<_>>()))
     }
 
-    async fn context(&self, build: &Build, listings: &mut Listings) -> Result<Context, Failure> {
+    async fn context(
+        &self,
+        build: &Build,
+        compose_files: &[PathBuf],
+        listings: &mut Listings,
+    ) -> Result<Context, Failure> {
         progress::set(&format!("Reading the build context of {}", build.name));
         let platform = self.platform(build);
         let build = build.clone();
         let data = self.data.clone();
         let mut lent = std::mem::take(listings);
-        let read = move || Ok((Context::read(&build, &platform, &data, &mut lent)?, lent));
+        let compose_files = compose_files.to_vec();
+        let read = move || {
+            let context = Context::read(&build, &platform, &data, &compose_files, &mut lent)?;
+            Ok((context, lent))
+        };
         let (context, returned) = blocking(read).await?;
         *listings = returned;
         Ok(context)
@@ -212,10 +225,7 @@ impl Builds<'_> {
         let is_by_policy = !build.services.is_disjoint(&self.translation.pulled);
         let is_forced = options.build || options.no_cache || options.pull || is_by_policy;
         if !is_forced
-            && let Some(found) = self
-                .registry
-                .image((name, &context.tag), &deployed, false)
-                .await?
+            && let Some(found) = self.earlier_image(build, context, &deployed).await?
             && self.may_reuse(build, &found.0)
         {
             if is_remote(&build.context) {
@@ -249,6 +259,27 @@ impl Builds<'_> {
                 )
             })?;
         Ok(built(found, true))
+    }
+
+    /// Versions before 0.9.0 have hashed the Compose files too, and an upgrade must not cause a build.
+    async fn earlier_image(
+        &self,
+        build: &Build,
+        context: &Context,
+        deployed: &[&str],
+    ) -> Result<Option<(String, ImageFacts)>, Failure> {
+        let name = build.name.as_str();
+        let found = self
+            .registry
+            .image((name, &context.tag), deployed, false)
+            .await?;
+        if found.is_some() {
+            return Ok(found);
+        }
+        let former = self.context(build, &[], &mut Listings::default()).await?;
+        self.registry
+            .image((name, &former.tag), deployed, false)
+            .await
     }
 
     /// A deployer can push any image under the tag of a build. A service with access to its host therefore gets
@@ -309,7 +340,9 @@ impl Builds<'_> {
             }
         };
         // The tag must not name an image with other content than was hashed, or a later `up` would reuse that image.
-        let current = self.context(build, &mut Listings::default()).await?;
+        let current = self
+            .context(build, &self.compose_files, &mut Listings::default())
+            .await?;
         let tag = if current.tag == context.tag {
             context.tag.clone()
         } else {

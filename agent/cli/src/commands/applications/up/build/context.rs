@@ -40,11 +40,12 @@ pub(super) struct Context {
 }
 
 impl Context {
-    /// `data` lists the directories that become volumes.
+    /// `data` lists the directories that become volumes. `compose_files` are left out too.
     pub(super) fn read(
         build: &Build,
         platform: &str,
         data: &[PathBuf],
+        compose_files: &[PathBuf],
         listings: &mut Listings,
     ) -> Result<Self, Failure> {
         let mut hash = digest::Context::new(&SHA256);
@@ -56,7 +57,7 @@ impl Context {
             notes: Vec::new(),
         };
         if !is_remote(&build.context) {
-            context.read_local(build, data, listings, &mut hash)?;
+            context.read_local(build, data, compose_files, listings, &mut hash)?;
         }
         for path in build.additional_contexts.values() {
             if !is_remote(path) {
@@ -88,6 +89,7 @@ impl Context {
         &mut self,
         build: &Build,
         data: &[PathBuf],
+        compose_files: &[PathBuf],
         listings: &mut Listings,
         hash: &mut digest::Context,
     ) -> Result<(), Failure> {
@@ -107,6 +109,7 @@ impl Context {
         self.dockerignore = read_patterns(&ignore_files)?;
         let file = Dockerfile::parse(&text, &build.args);
         let unhashed = self.leave_out(data, &root, &file);
+        self.leave_out_compose_files(inside(compose_files, &root), &file);
         self.dockerfile = Some(text);
         let mut files = list(&root, &self.dockerignore, listings)?;
         for path in unhashed.iter().flat_map(|path| path.ancestors()) {
@@ -126,6 +129,20 @@ impl Context {
         }
         hash_files(&files, hash);
         Ok(())
+    }
+
+    /// A new build would restart the services and repeat their migrations after any change to a Compose file.
+    fn leave_out_compose_files(&mut self, names: Vec<String>, file: &Dockerfile) {
+        let rules = Dockerignore::parse(&self.dockerignore);
+        for name in names {
+            if file.names(&name) || rules.as_ref().is_ok_and(|rules| rules.ignores(&name)) {
+                continue;
+            }
+            self.dockerignore += &format!("\n{}\n", dockerignore::literal(&name));
+            self.notes.extend(file.copies_everything().then(|| format!(
+                "{name} is left out of the build context. To include it, name it in a COPY instruction."
+            )));
+        }
     }
 
     /// Adds patterns for the data directories in the context. Local data must not end up in an image unnoticed, and a
@@ -158,11 +175,9 @@ impl Context {
     }
 }
 
-/// The relative paths of those directories that exist below `root`.
-fn inside(directories: &[PathBuf], root: &Path) -> Vec<String> {
-    let paths = directories
-        .iter()
-        .filter_map(|path| path.canonicalize().ok());
+/// The relative paths of those files or directories that exist below `root`.
+fn inside(paths: &[PathBuf], root: &Path) -> Vec<String> {
+    let paths = paths.iter().filter_map(|path| path.canonicalize().ok());
     let names = paths.filter_map(|path| Some(path.strip_prefix(root).ok()?.to_str()?.to_owned()));
     names.filter(|name| !name.is_empty()).collect()
 }
@@ -366,6 +381,7 @@ mod tests {
             &build,
             "linux/amd64",
             &["data", "var/db"].map(|name| root.join(name)),
+            &[root.join("compose.yaml")],
             &mut Listings::default(),
         )
     }
@@ -385,7 +401,7 @@ mod tests {
                 dockerfile: Some(dockerfile.into()),
                 ..Build::default()
             };
-            Context::read(&build, "", &[], listings).unwrap().tag
+            Context::read(&build, "", &[], &[], listings).unwrap().tag
         };
         let shared = &mut Listings::default();
         let one = tag("one", shared);
@@ -406,6 +422,7 @@ mod tests {
         for (change, is_same) in [
             ("touch -t 200101010000 src/a", true),
             ("echo x >debug.log", true),
+            ("echo x >compose.yaml", true),
             ("mkdir -p var/db; echo x >var/db/rows", true),
             ("mkdir data; echo x >data/rows", true),
             ("echo x >x; echo x >../Dockerfile.dockerignore", true),
@@ -432,6 +449,15 @@ mod tests {
         assert!(context.notes[0].contains("causes a new build"));
         let changed = read_after(&format!("{named}; touch data/seed")).unwrap();
         assert_ne!(context.tag, changed.tag);
+    }
+
+    #[test]
+    fn a_compose_file_counts_if_the_dockerfile_names_it() {
+        let tag = |text| {
+            let change = format!("echo {text} >compose.yaml; echo 'COPY *.yaml /' >../Dockerfile");
+            read_after(&change).unwrap().tag
+        };
+        assert_ne!(tag("a"), tag("b"));
     }
 
     #[test]
