@@ -161,7 +161,7 @@ pub async fn require_finished(
 ) -> Result<(), UpgradeError> {
     store.linearize().await?;
     let readers = store.state().get(READERS)?;
-    if !readers.are_all(version) && readers.would_prevent_rollback(version) {
+    if !readers.is_upgraded_to(version) {
         return Err(UpgradeError::Unfinished(version.clone()));
     }
     admit_only(store, requester, version).await.map(drop)

@@ -80,6 +80,10 @@ struct Writer<'s> {
 /// With it `swarmer deploy` finds nothing to change; comments say what a Compose file can't. `spec` has
 /// the names of networks, not their ids, and `networks` is what Docker knows of them.
 pub fn compose_file(spec: &Spec, networks: &BTreeMap<String, Value>) -> String {
+    // With the restart condition `none`, nobody would restart the service of a stack file.
+    let mut spec = spec.clone();
+    spec.end_supervision();
+    let spec = &spec;
     let full = string(&spec["Name"]);
     let stack = string(&spec["Labels"][STACK_LABEL]);
     let mut writer = Writer {

@@ -21,6 +21,7 @@ pub mod releases;
 pub mod restarts;
 pub mod rollout;
 pub mod sites;
+pub mod supervision;
 pub mod undo;
 pub mod variable_history;
 pub mod variables;

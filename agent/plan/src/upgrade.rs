@@ -21,7 +21,9 @@ pub const READERS: Record<Readers> = Record::new("upgrade/readers");
 /// The oldest version that understands everything that this version may write: Raft entries, snapshots, calls
 /// between agents and the workers' copy. A change that the previous release must not meet raises it to this version,
 /// and is used only if [`Readers::are_all`] allows it.
-pub const OLDEST_READER: Version = Version::new(0, 8, 0);
+pub const OLDEST_READER: Version = Version::new(0, 9, 0);
+/// The first version whose servers restart a one-off command in Swarm's place.
+pub const SUPERVISED_SINCE: Version = Version::new(0, 9, 0);
 
 /// How long a rollback stays possible after the last older member has gone.
 const DAY: Duration = Duration::from_secs(24 * 60 * 60);
@@ -116,6 +118,11 @@ impl Readers {
         let gone = self.gone.as_ref();
         let is_founding = gone.is_some_and(|gone| gone.since_founding && gone.before >= *version);
         *version > OLDEST_MEMBER && !is_founding
+    }
+
+    /// Whether the upgrade to `version` is finished, or the cluster has never had an older member.
+    pub fn is_upgraded_to(&self, version: &Version) -> bool {
+        self.are_all(version) || !self.would_prevent_rollback(version)
     }
 
     fn of(version: &Version) -> Self {

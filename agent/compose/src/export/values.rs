@@ -1,7 +1,6 @@
 //! Docker's values as Compose files have them.
 
 use serde_json::{Map, Value, json};
-use swarmer_plan::deploys::finished::MAY_FINISH;
 use swarmer_plan::spec::json::{self, items, string};
 use swarmer_plan::spec::labels::FINISHED_LABEL;
 use swarmer_plan::stacks::stack_changes::canonical::{OWN_LABELS, default};
@@ -68,7 +67,7 @@ pub(super) fn dollars(value: Value) -> Value {
 }
 
 pub(super) fn labels(all: &Value) -> Value {
-    let is_own = |name| OWN_LABELS.contains(&name) || [MAY_FINISH, FINISHED_LABEL].contains(&name);
+    let is_own = |name| OWN_LABELS.contains(&name) || name == FINISHED_LABEL;
     let kept = json::entries(all).filter(|(name, _)| !is_own(*name));
     kept.map(|(name, text)| (name, text.clone())).collect()
 }

@@ -44,7 +44,7 @@ pub(super) fn translate(context: &Context<'_>, service: &mut Service<'_>, is_awa
     match service.spec["TaskTemplate"]["RestartPolicy"]["Condition"].as_str() {
         None => {
             service.spec["TaskTemplate"]["RestartPolicy"]["Condition"] = json!("any");
-            let text = "without `restart`, a container is restarted whenever it exits, so that it returns after a reboot";
+            let text = "without `restart`, a container returns after a reboot. Without ports or a host name, it stays down if it exits by itself, except after a crash once it has run for 24 hours";
             context.notes.add(service.name, text);
         }
         Some("none") => {
@@ -152,7 +152,7 @@ fn resolve_own_name(context: &Context<'_>, service: &mut Service<'_>) {
     }
 }
 
-/// Whether an exit with code 0 during the first deploy means that the service has finished its work.
+/// Whether the service has finished its work if it exits by itself. The server then chooses its restart condition.
 pub(super) fn may_finish(service: &Service<'_>) -> bool {
     let restart = &service.spec["TaskTemplate"]["RestartPolicy"]["Condition"];
     let deploy = service.field.get("deploy");
@@ -160,9 +160,7 @@ pub(super) fn may_finish(service: &Service<'_>) -> bool {
     let policy = policy.or_else(|| service.field.get("restart"));
     let has_policy = policy.is_some_and(|field| !field.is_null() && field.text() != Some(""));
     let ports = service.field.get("ports").and_then(|list| list.items());
-    let is_server = ports.is_some_and(|ports| !ports.is_empty())
-        || service.has_health_check()
-        || service.is_behind_proxy();
+    let is_server = ports.is_some_and(|ports| !ports.is_empty()) || service.is_behind_proxy();
     (!has_policy || restart == "on-failure") && !is_server && !service.is_job()
 }
 

@@ -29,7 +29,7 @@ use super::member::Joined;
 use super::raft_setup::RaftServer;
 use super::registry_setup::registry_names;
 use super::volume_setup;
-use crate::deploys::{self, Deploys, Finisher};
+use crate::deploys::{self, Deploys, Supervisor};
 use crate::docker::services::UsageReader;
 use crate::docker::{Admit, Containers, EngineProxy, LocalEngine, audit_names, trust};
 use crate::exits::report_causes;
@@ -205,13 +205,9 @@ pub(super) fn deploys(joined: &Joined<'_>, server: &RaftServer) -> Arc<Deploys> 
     if let Ok(engine) = manager(&agent.config, &agent.engine) {
         let store = Arc::clone(&agent.store);
         let shutdown = agent.tasks.shutdown();
-        let finisher = Finisher::run(
-            Arc::clone(&store),
-            Arc::clone(&engine),
-            Arc::clone(&deploys),
-            shutdown.clone(),
-        );
-        agent.tasks.critical("one-off services", finisher);
+        let supervisor =
+            Supervisor::run(Arc::clone(&engine), Arc::clone(&deploys), shutdown.clone());
+        agent.tasks.critical("one-off services", supervisor);
         let failures = FailureReporter {
             node: agent.node.id,
             store: Arc::clone(&store),

@@ -1,32 +1,90 @@
-//! Keeps Swarm from restarting a one-off command that has exited: see [`finished`].
+//! Carries out the steps of [`supervision`] for the services that may be one-off commands.
 
-use swarmer_core::model::Requester;
+use futures_util::future::join_all;
+use swarmer_core::model::{NewEvent, Requester, Subject, UnixMillis};
 use swarmer_plan::deploys::finished;
-use swarmer_plan::health::crashes::{CRASHES, Crash, Crashes};
-use swarmer_plan::spec::{Node, Service, Task};
+use swarmer_plan::deploys::supervision::{self, Step};
+use swarmer_plan::health::crashes::{CRASHES, Crash, Crashes, MEMORY_KILLS, MemoryKill};
+use swarmer_plan::spec::{Node, Service, Spec, Task};
 use swarmer_plan::stacks::observation::Observation;
 use swarmer_runtime::task::clock;
 
 use super::{DeployError, Deploys};
-use crate::docker::EngineError;
+use crate::docker::{Edit, EngineError};
+use crate::exits::report_of;
 
 impl Deploys {
-    /// Scales the service to 0. Returns `false` if it has changed since the observation.
-    pub(crate) async fn finish_command(
+    /// Returns whether there was nothing to do, or to wait for. `now` must be read before the observation.
+    pub(super) async fn supervise(&self, observation: &Observation, now: UnixMillis) -> bool {
+        let mut steps = Vec::new();
+        for service in &observation.services {
+            steps.push(self.take_step(observation, service, now));
+        }
+        join_all(steps).await.into_iter().all(|is_idle| is_idle)
+    }
+
+    async fn take_step(
         &self,
         observation: &Observation,
         service: &Service,
-    ) -> Result<bool, EngineError> {
-        if finished::is_finished(service.spec()) {
-            let code = finished::failure_code(service.spec());
-            return self.engine.finish_service(service, code).await;
+        now: UnixMillis,
+    ) -> bool {
+        let mut step = supervision::next_step(observation, service, None, now);
+        let mut kills = Vec::new();
+        if let Step::AskNode(node) = step {
+            let report = report_of(&self.store, node).await;
+            step = supervision::next_step(observation, service, report.as_ref(), now);
+            kills = report
+                .and_then(|report| MEMORY_KILLS.get(&report))
+                .unwrap_or_default();
         }
-        let Some(task) = finished::ended_task(observation, service) else {
-            return Ok(false);
+        let result = match step {
+            Step::Nothing | Step::Wait | Step::AskNode(_) => Ok(()),
+            Step::Finish(task) => {
+                self.finish_command(observation, service, task, &kills)
+                    .await
+            }
+            Step::FinishAgain => {
+                let code = finished::failure_code(service.spec());
+                self.engine.finish_service(service, code).await.map(drop)
+            }
+            Step::Restart { is_server } => self.restart_command(service, is_server).await,
         };
+        if let Err(error) = result {
+            tracing::warn!(service = service.name(), %error, "cannot finish or restart a service");
+        }
+        step == Step::Nothing
+    }
+
+    /// Does nothing if the service has changed since the observation.
+    async fn restart_command(&self, service: &Service, is_server: bool) -> Result<(), EngineError> {
+        let restart = |found: &Service, spec: &mut Spec| {
+            if found.version() != service.version() {
+                return Ok(Edit::Skip);
+            }
+            supervision::restart(spec, is_server);
+            Ok(Edit::Write)
+        };
+        if self.engine.edit_service(service.id(), restart).await? {
+            tracing::info!(
+                service = service.name(),
+                "restarted a service that has lost its task"
+            );
+        }
+        Ok(())
+    }
+
+    /// Scales the service to 0, unless it has changed since the observation.
+    async fn finish_command(
+        &self,
+        observation: &Observation,
+        service: &Service,
+        task: &Task,
+        kills: &[MemoryKill],
+    ) -> Result<(), EngineError> {
         let code = task.exit_code().filter(|code| *code != 0);
         if code.is_some()
-            && let Err(error) = self.record_failure(observation, service, task).await
+            && let Err(error) = self.record_failure(observation, service, task, kills).await
         {
             let service = service.name();
             tracing::warn!(
@@ -35,7 +93,15 @@ impl Deploys {
                 "cannot save the log of a failed command"
             );
         }
-        self.engine.finish_service(service, code).await
+        // A failure has the event of a crash.
+        if self.engine.finish_service(service, code).await? && code.is_none() {
+            let name = service.name();
+            let seen = "its container exited with code 0 by itself. If it must keep running, give it `restart: always`";
+            let what = format!("{name} has finished, and is not restarted");
+            let event = NewEvent::new(Subject::Service(name.to_owned()), what, seen);
+            self.store.add_event(Requester::Agent, event).await;
+        }
+        Ok(())
     }
 
     /// Swarm deletes the task together with its log, so the failure is recorded as a crash first.
@@ -44,6 +110,7 @@ impl Deploys {
         observation: &Observation,
         service: &Service,
         task: &Task,
+        kills: &[MemoryKill],
     ) -> Result<(), DeployError> {
         let name = service.name();
         let service_id = service.id();
@@ -60,16 +127,19 @@ impl Deploys {
             series: Vec::new(),
         });
         let has_begun = crashes.add(found) > 0;
+        let kill = crashes.add_kill(name, kills).map(MemoryKill::event);
         let lines = self.last_lines(task.id()).await;
         let (Some(series), Some(mut lines)) = (crashes.series.last_mut(), lines) else {
             return Ok(());
         };
         Self::cut_lines(&mut lines);
         series.sealed_log = self.seal_value(&lines).unwrap_or_default();
-        let event = series.first.event(name);
+        let crash = has_begun.then(|| series.first.event(name));
         let write = CRASHES.named(name).put(Some(&crashes), Some(index))?;
-        if self.store.compare_and_set(write).await? && has_begun {
-            self.store.add_event(Requester::Agent, event).await;
+        if self.store.compare_and_set(write).await? {
+            for event in crash.into_iter().chain(kill) {
+                self.store.add_event(Requester::Agent, event).await;
+            }
         }
         Ok(())
     }

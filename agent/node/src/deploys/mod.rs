@@ -11,7 +11,6 @@ mod confirmation;
 mod content;
 mod data;
 mod executor;
-mod finisher;
 mod health_output;
 mod image_copies;
 mod job_images;
@@ -29,6 +28,7 @@ mod rollout;
 mod running;
 mod safeguards;
 mod sites;
+mod supervisor;
 mod templates;
 mod undeployed;
 mod variable_change;
@@ -42,11 +42,11 @@ use futures_util::future::BoxFuture;
 
 pub use content::{Content, ContentError};
 pub use executor::run;
-pub(crate) use finisher::Finisher;
 pub use image_copies::{CopyResult, StartCopy};
 pub use policy::protected_images;
 pub use projects::PresentStack;
 pub(crate) use projects::other_declarer;
+pub(crate) use supervisor::Supervisor;
 pub use undeployed::UndeployedReporter;
 pub use variable_change::ChangeRequest;
 

@@ -19,6 +19,7 @@ use swarmer_plan::stacks::observation::Observation;
 use swarmer_plan::stacks::retired_jobs;
 use swarmer_plan::stacks::rollback::irreversible;
 use swarmer_plan::stacks::stack_changes::{Act, StackPlan, StackProblem};
+use swarmer_plan::upgrade::{READERS, SUPERVISED_SINCE};
 use swarmer_plan::volumes::{HOST_DIRECTORIES, HostHolds, PINS, StackPins, VOLUMES};
 use swarmer_plan::{image_copies, jobs};
 use swarmer_runtime::site::floating_address;
@@ -59,15 +60,7 @@ impl Deploys {
         };
         let left_behind = holds.before_plan(stack);
         let (history, _) = self.history(&stack.name)?;
-        let succeeded = history
-            .ran_before(u64::MAX)
-            .filter(|_| history.removed.is_none());
-        finished::keep_labels(stack, &options.may_finish, &observation);
-        options.may_finish =
-            finished::may_finish(stack, &options.may_finish, &observation, now, |name| {
-                succeeded.is_some_and(|deploy| deploy.images.contains_key(name))
-            });
-        finished::before_plan(stack, &options.may_finish, &observation);
+        finished::before_plan(stack, &mut options.may_finish, &observation);
         retired_jobs::before_plan(stack, &observation);
         keep_missing_data_labels(stack, &observation);
         let record = self.store.state().get(PROJECTS.named(&stack.name))?;
@@ -89,10 +82,16 @@ impl Deploys {
         }
         plan.problems.extend(image_copies::label_problems(stack));
         jobs::describe(stack, &mut plan, now);
-        // A rollback runs no job again.
-        if options.context.back.is_none() {
-            finished::after_plan(stack, &options.may_finish, &mut plan);
-        } else {
+        let readers = self.store.state().get(READERS)?;
+        let new_tasks = finished::NewTasks {
+            candidates: &options.may_finish,
+            present: &observation,
+            is_upgraded: readers.is_upgraded_to(&SUPERVISED_SINCE),
+            is_rollback: options.context.back.is_some(),
+            now,
+        };
+        new_tasks.after_plan(stack, &mut plan);
+        if options.context.back.is_some() {
             options.skipped.extend(plan.excuse_unplaced());
         }
         let goal = self.plan_restarts(stack, options, &observation, &mut plan)?;

@@ -11,9 +11,7 @@ use swarmer_plan::deploys::executors::Executors;
 use swarmer_plan::deploys::rollout::{Failure, Goal, Rollout, RolloutStep, Time};
 use swarmer_plan::deploys::sites::SitesStep;
 use swarmer_plan::deploys::verdict::Verdict;
-use swarmer_plan::deploys::{Deploy, Progress, finished, migrations};
-use swarmer_plan::spec::Service;
-use swarmer_plan::spec::task::TaskState;
+use swarmer_plan::deploys::{Deploy, Progress, migrations};
 use swarmer_plan::stacks::masking::mask_texts;
 use swarmer_plan::stacks::observation::Observation;
 use swarmer_plan::stacks::stack_changes::Act;
@@ -22,7 +20,6 @@ use swarmer_runtime::task::clock;
 use super::image_copies::Copying;
 use super::{Content, DeployError, Deploys};
 use crate::docker::{EngineError, MayContinue};
-use crate::exits;
 
 /// While a short deploy has services left to write, each pause delays the release.
 const FAST_POLL: Duration = Duration::from_millis(50);
@@ -116,7 +113,6 @@ impl Deploys {
             .map(|change| change.service.clone())
             .collect();
         goal.earlier_tasks = std::mem::take(&mut content.options.earlier_tasks);
-        goal.may_finish.clone_from(&content.options.may_finish);
         let applied: BTreeSet<String> = match deploy.progress {
             Progress::Done => goal.services().cloned().collect(),
             _ => verdict.applied.clone(),
@@ -172,7 +168,10 @@ impl Deploys {
             }
             return self.mark_written(&stack.name, deploy).await;
         }
+        let now = clock::unix_millis();
         let observation = self.observe(&stack.name).await?;
+        // The supervisor's next round would delay the result.
+        self.supervise(&observation, now).await;
         let step = self.next_step(deploy, execution, &observation).await?;
         let Content { stack, options } = &execution.content;
         let rollout = &mut execution.rollout;
@@ -204,12 +203,6 @@ impl Deploys {
                 );
                 self.add_events(deploy, &services, is_last).await;
             }
-            RolloutStep::Finish(service)
-                if exits::was_stopped(&self.store, &observation, &service).await =>
-            {
-                rollout.interrupted(service.name());
-            }
-            RolloutStep::Finish(service) => self.finish(deploy, &observation, &service).await?,
             RolloutStep::Resume(service, forced) => {
                 execution.content.options.resume(service, forced)
             }
@@ -335,34 +328,6 @@ impl Deploys {
                 }
             },
         )
-    }
-
-    /// The exit may also be a server's mistake, so the operator is told about it.
-    async fn finish(
-        &self,
-        deploy: &Deploy,
-        observation: &Observation,
-        service: &Service,
-    ) -> Result<(), DeployError> {
-        if self.finish_command(observation, service).await? {
-            tracing::info!(
-                service = service.name(),
-                deploy = deploy.number,
-                "marked a service as finished, because it has exited"
-            );
-        }
-        tokio::time::sleep(SLOW_POLL).await;
-        // A failure becomes the deploy's result.
-        let task = finished::ended_task(observation, service);
-        if task.is_none_or(|task| task.state() != TaskState::Complete) {
-            return Ok(());
-        }
-        let warnings = [format!(
-            "{} has exited with code 0, so it counts as finished and is not restarted. If it must keep running, give it `restart: always`",
-            service.name()
-        )];
-        self.change_verdict(deploy, |verdict| verdict.add_warnings(&warnings))
-            .await
     }
 
     async fn mark_written(&self, stack: &str, deploy: &Deploy) -> Result<(), DeployError> {

@@ -10,9 +10,11 @@ use bollard::query_parameters::EventsOptionsBuilder;
 use futures_util::StreamExt as _;
 use futures_util::future::BoxFuture;
 use futures_util::stream::BoxStream;
+use swarmer_core::model::UnixMillis;
 use swarmer_plan::services::checks::Tail;
 use swarmer_plan::services::registrator::signal_number;
 use swarmer_plan::spec::container::Container;
+use swarmer_plan::spec::json::unix_millis;
 use swarmer_plan::spec::latency::Latency;
 use swarmer_plan::spec::swarm::SwarmService;
 use swarmer_plan::spec::views::ListedContainerView;
@@ -29,6 +31,8 @@ use super::specs::parse;
 /// Events are requested from a little before the list of containers that follows, so that none is
 /// missed; some come twice.
 const OVERLAP: Duration = Duration::from_secs(2);
+/// Shows when an engine without the default network has started.
+const PID_FILE: &str = "/var/run/docker.pid";
 /// The events that may change a service. Without a filter, each check in a container causes some.
 const KINDS: [&str; 7] = [
     "start",
@@ -94,6 +98,45 @@ pub trait Containers: Send + Sync + 'static {
     ) -> BoxFuture<'a, Result<Ended, EngineError>>;
 }
 
+impl LocalEngine {
+    /// Begins with the events since this Unix time. Docker keeps only its last 256 events, until it stops.
+    pub(crate) async fn events_since(&self, seconds: u64) -> Result<Events, EngineError> {
+        let act = "events";
+        let docker = self.client().await?;
+        let since = seconds.to_string();
+        let filters = HashMap::from([
+            ("type", vec!["container", "service"]),
+            ("event", KINDS.to_vec()),
+        ]);
+        let options = EventsOptionsBuilder::new().since(&since).filters(&filters);
+        let socket = self.socket.clone();
+        let stream = docker.events(Some(options.build()));
+        let stream = stream.filter_map(move |event| {
+            let event = match event {
+                Ok(event) => happened(event).map(Ok),
+                Err(cause) => Some(Err(EngineError::of(act, &socket, cause))),
+            };
+            std::future::ready(event)
+        });
+        Ok(stream.boxed())
+    }
+
+    /// When the engine has started. Docker does not report that, but creates its default network at each start.
+    pub(crate) async fn start_time(&self) -> Result<UnixMillis, EngineError> {
+        match self.get("network inspect", "/networks/bridge").await {
+            Ok(network) => Ok(unix_millis(&network["Created"])),
+            Err(error) if error.is_not_found() => {
+                let written = std::fs::metadata(PID_FILE).and_then(|file| file.modified());
+                let age = written
+                    .ok()
+                    .and_then(|time| clock::wall().duration_since(time).ok());
+                Ok(age.map_or_default(|age| clock::unix_millis() - age))
+            }
+            Err(error) => Err(error),
+        }
+    }
+}
+
 impl Containers for LocalEngine {
     fn latency(&self) -> Latency {
         Self::latency(self)
@@ -101,26 +144,9 @@ impl Containers for LocalEngine {
 
     fn events(&self) -> BoxFuture<'_, Result<Events, EngineError>> {
         Box::pin(async {
-            let act = "events";
-            let docker = self.client().await?;
             let start = clock::wall().checked_sub(OVERLAP);
             let since = start.and_then(|start| start.duration_since(SystemTime::UNIX_EPOCH).ok());
-            let since = since.unwrap_or_default().as_secs().to_string();
-            let filters = HashMap::from([
-                ("type", vec!["container", "service"]),
-                ("event", KINDS.to_vec()),
-            ]);
-            let options = EventsOptionsBuilder::new().since(&since).filters(&filters);
-            let socket = self.socket.clone();
-            let stream = docker.events(Some(options.build()));
-            let stream = stream.filter_map(move |event| {
-                let event = match event {
-                    Ok(event) => happened(event).map(Ok),
-                    Err(cause) => Some(Err(EngineError::of(act, &socket, cause))),
-                };
-                std::future::ready(event)
-            });
-            Ok(stream.boxed())
+            self.events_since(since.unwrap_or_default().as_secs()).await
         })
     }
 

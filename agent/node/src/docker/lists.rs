@@ -75,6 +75,13 @@ impl LocalEngine {
         self.get_all("container ls", &path).await
     }
 
+    /// The containers with this label that have exited, newest first.
+    pub(crate) async fn exited_containers(&self, label: &str) -> Result<Vec<Value>, EngineError> {
+        let filter = Filter::label(label).and("status", &["exited"]);
+        self.get_all("container ls", &filter.path(ALL_CONTAINERS))
+            .await
+    }
+
     pub async fn list_services(&self, filter: Filter) -> Result<Vec<Service>, EngineError> {
         self.get_all("service ls", &filter.path("/services")).await
     }

@@ -104,7 +104,7 @@ fn lacking(service: &Service) -> Option<(String, u64, u64)> {
     let running = service.running_tasks()?;
     let temporary = Replicas::of_spec(service.spec()).map_or(0, |replicas| replicas.stand_ins);
     let wanted = service.desired_tasks()?.saturating_sub(temporary);
-    let runs_once = service.spec().is_job() || service.spec().restart_condition() == "none";
+    let runs_once = service.spec().is_job() || service.spec().is_never_restarted();
     (running < wanted && !runs_once).then(|| (service.name().to_owned(), running, wanted))
 }
 

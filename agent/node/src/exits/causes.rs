@@ -1,5 +1,6 @@
 //! Reports why this node's containers have exited, and reads that report on a server.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -7,30 +8,21 @@ use futures_util::StreamExt as _;
 use futures_util::future::BoxFuture;
 use swarmer_cluster::store::report::Report;
 use swarmer_cluster::store::{Answer, Question, Store};
-use swarmer_plan::deploys::exit_causes::{EXIT_CAUSES, ExitCause, ExitCauses};
-use swarmer_plan::deploys::finished::{Exit, last_exit};
+use swarmer_core::model::UnixMillis;
+use swarmer_plan::deploys::exit_causes::{EARLIER_CONTAINERS, EXIT_CAUSES, ExitCauses, short};
 use swarmer_plan::facts;
-use swarmer_plan::spec::Service;
-use swarmer_plan::stacks::observation::Observation;
+use swarmer_plan::spec::views::ListedContainerView;
 use swarmer_runtime::task::{Shutdown, clock};
 
-use super::memory::MemoryKills;
+use super::memory::{MemoryKills, SERVICE_NAME};
 use crate::docker::{Containers as _, EngineError, Event, LocalEngine};
 
 const RECONNECT: Duration = Duration::from_secs(5);
-/// A container that was running before the agent subscribed to events may already have been told to stop. It is
-/// assumed to obey within this time.
-const UNSEEN_STOP: Duration = Duration::from_secs(120);
-/// A node's report arrives with its next lease renewal.
-const REPORT_TIMEOUT: Duration = Duration::from_secs(3);
-const REPORT_POLL: Duration = Duration::from_millis(100);
-/// A deploy assumes that nobody has stopped a task that lived for less than this.
-const QUICK_EXIT: Duration = Duration::from_secs(5);
 
 /// Returns whether the machine is shutting down.
 type IsStopping = fn() -> BoxFuture<'static, bool>;
 
-/// Keeps this node's fact [`EXIT_CAUSES`] up to date.
+/// Keeps this node's facts [`EXIT_CAUSES`] and [`EARLIER_CONTAINERS`] up to date.
 pub(crate) async fn report_causes(
     engine: Arc<LocalEngine>,
     report: Arc<Report>,
@@ -71,26 +63,37 @@ async fn follow(
     report: &Report,
     machine_is_stopping: IsStopping,
 ) -> Result<(), EngineError> {
-    let mut events = engine.events().await?;
-    let begun = clock::now();
-    let older = engine.running().await?;
-    let listed = clock::now();
-    causes.retain_signals(&older);
+    // The events that Docker still has explain the exits during the agent's absence.
+    let mut events = engine.events_since(0).await?;
+    let engine_start = engine.start_time().await?;
+    let exited = engine.exited_containers(SERVICE_NAME).await?;
+    let exited = Vec::from_iter(exited.iter().map(ListedContainerView));
+    let is_earlier = |container: &ListedContainerView| {
+        UnixMillis(container.created_seconds().saturating_mul(1000)) < engine_start
+    };
+    let mut services = BTreeSet::new();
+    let last = exited.iter().filter(|container| {
+        is_earlier(container) && services.insert(container.label(SERVICE_NAME))
+    });
+    let last = Vec::from_iter(last.map(|container| short(container.id()).to_owned()));
+    report.set(EARLIER_CONTAINERS, (engine_start, last));
+    causes.retain_signals(&engine.running().await?);
     while let Some(event) = events.next().await {
         match event? {
             Event::Signal { container, .. } => causes.signalled(container),
             Event::Exited(container) => {
-                // The first events are from before the listing.
-                let may_be_older = older.contains(&container) || listed.elapsed() < RECONNECT;
-                // At a shutdown, systemd may signal containers without Docker's help.
-                let is_doubtful = may_be_older && begun.elapsed() < UNSEEN_STOP
-                    || !causes.is_signalled(&container) && machine_is_stopping().await;
-                let was_signalled = causes.is_signalled(&container);
-                causes.exited(&container, is_doubtful);
-                report.set(EXIT_CAUSES, causes.to_fact());
-                if !was_signalled {
+                let past = exited.iter().find(|listed| listed.id() == container);
+                // A starting engine reports the containers that it finds dead as if they had just exited.
+                if past.is_some_and(is_earlier) {
+                    continue;
+                }
+                let may_have_crashed = past.is_none() && !causes.is_signalled(&container);
+                causes.exited(&container, may_have_crashed && machine_is_stopping().await);
+                // A server that learns the cause may remove the container.
+                if may_have_crashed {
                     kills.check(engine, &container, report).await;
                 }
+                report.set(EXIT_CAUSES, causes.to_fact());
             }
             Event::Container(_) | Event::Service => {}
         }
@@ -98,39 +101,13 @@ async fn follow(
     Ok(())
 }
 
-/// Waits for the report of the container's node. An exit that the node does not report counts as a stop, because the
-/// node may be rebooting. `None` if the node's version does not report exits.
-pub(crate) async fn cause_of(store: &Store, exit: &Exit) -> Option<ExitCause> {
-    let reported = async {
-        loop {
-            if let Ok(leader) = store.leader()
-                && let Ok(Answer::Status(status)) = leader.ask(Question::Status).await
-                && let mut reports = status.leases.iter().map(|lease| &lease.report)
-                && let Some(report) =
-                    reports.find(|report| report.get(facts::SWARM_NODE.key) == Some(&exit.node))
-            {
-                let cause = ExitCauses::find(report.get(EXIT_CAUSES.key)?, &exit.container);
-                if cause.is_some() {
-                    return cause;
-                }
-            }
-            tokio::time::sleep(REPORT_POLL).await;
-        }
+/// The report of the node with this ID in the Swarm, if the leader has one.
+pub(crate) async fn report_of(store: &Store, node: &str) -> Option<BTreeMap<String, String>> {
+    let Ok(Answer::Status(status)) = store.leader().ok()?.ask(Question::Status).await else {
+        return None;
     };
-    let cause = tokio::time::timeout(REPORT_TIMEOUT, reported).await;
-    cause.unwrap_or(Some(ExitCause::Stopped))
-}
-
-/// Whether the container that has exited during a deploy was stopped.
-pub(crate) async fn was_stopped(
-    store: &Store,
-    observation: &Observation,
-    service: &Service,
-) -> bool {
-    match last_exit(observation, service) {
-        Some(exit) if exit.lifetime >= QUICK_EXIT => {
-            cause_of(store, &exit).await == Some(ExitCause::Stopped)
-        }
-        _ => false,
-    }
+    let mut reports = status.leases.iter().map(|lease| &lease.report);
+    let is_wanted = |id: &String| id == node;
+    let found = reports.find(|report| report.get(facts::SWARM_NODE.key).is_some_and(is_wanted));
+    found.cloned()
 }

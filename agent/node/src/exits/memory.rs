@@ -11,7 +11,7 @@ use swarmer_runtime::task::clock;
 
 use crate::docker::{Filter, LocalEngine};
 
-const SERVICE_NAME: &str = "com.docker.swarm.service.name";
+pub(super) const SERVICE_NAME: &str = "com.docker.swarm.service.name";
 const REMEMBERED: usize = 10;
 const AT_ONCE: usize = 8;
 /// The next exit is not handled until the containers have been measured.

@@ -2,4 +2,4 @@
 
 mod causes;
 mod memory;
-pub(crate) use causes::{cause_of, report_causes, was_stopped};
+pub(crate) use causes::{report_causes, report_of};

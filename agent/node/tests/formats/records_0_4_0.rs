@@ -4,7 +4,7 @@
 use swarmer_core::model::FindingCode;
 use swarmer_core::proxy::protocol::CHECK_HEADER;
 use swarmer_plan::deploys::exit_causes::EXIT_CAUSES;
-use swarmer_plan::deploys::{exit_causes, finished, logins, verdict};
+use swarmer_plan::deploys::{exit_causes, logins, verdict};
 use swarmer_plan::disks::LOW_DISKS;
 use swarmer_plan::health::crashes::MEMORY_KILLS;
 use swarmer_plan::health::{self, SWARM_EXITS, crashes};
@@ -19,7 +19,7 @@ use super::samples::{is_unchanged, round_trips, samples};
 #[test]
 fn released_labels_are_unchanged() {
     let names = [
-        finished::MAY_FINISH,
+        labels::MAY_FINISH,
         stopped::STOPPED_LABEL,
         image_copy::COPY_LABEL,
         labels::REPLICATE_LABEL,

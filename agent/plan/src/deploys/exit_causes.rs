@@ -1,24 +1,29 @@
 //! Tells a container that has ended by itself from one that was stopped.
 //!
 //! Swarm marks both tasks as complete if the exit code is 0, and servers exit with 0 at `docker stop` or at a reboot.
-//! Only the container's own node sees the difference, and reports it in the fact [`EXIT_CAUSES`].
+//! Only the container's own node sees the difference, and reports it in the facts [`EXIT_CAUSES`] and
+//! [`EARLIER_CONTAINERS`].
 
-use std::collections::{BTreeSet, VecDeque};
-use swarmer_core::model::Fact;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use serde::{Deserialize, Serialize};
+use swarmer_core::model::{Fact, UnixMillis};
+
+use crate::spec::Task;
 
 const REMEMBERED: usize = 20;
 const SHORT_ID: usize = 12;
 
 /// Why the node's most recent containers have exited, by short ID.
 pub const EXIT_CAUSES: Fact<Vec<(String, ExitCause)>> = Fact::json("exit_causes");
+/// When the node's engine has started, and the short ID of each service's last container from before that time.
+pub const EARLIER_CONTAINERS: Fact<(UnixMillis, Vec<String>)> = Fact::json("earlier_containers");
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum ExitCause {
     ByItself,
-    /// The container was sent a signal, or that cannot be ruled out.
+    /// The container was sent a signal, or its engine has stopped.
     Stopped,
 }
 
@@ -29,7 +34,20 @@ pub struct ExitCauses {
     exits: VecDeque<(String, ExitCause)>,
 }
 
-fn short(container: &str) -> &str {
+/// Why a task's container has exited, if the report of its node shows that.
+pub fn reported_cause(report: &BTreeMap<String, String>, task: &Task) -> Option<ExitCause> {
+    let container = task.container_id();
+    let seen = report.get(EXIT_CAUSES.key);
+    let seen = seen.and_then(|fact| ExitCauses::find(fact, container));
+    seen.or_else(|| {
+        // An engine notices at once that a command has ended, but only after its next start that it has stopped one.
+        let (engine_start, earlier) = EARLIER_CONTAINERS.get(report)?;
+        let is_earlier = earlier.iter().any(|id| id == short(container));
+        (is_earlier && task.since() >= engine_start).then_some(ExitCause::Stopped)
+    })
+}
+
+pub fn short(container: &str) -> &str {
     container.get(..SHORT_ID).unwrap_or(container)
 }
 
@@ -48,9 +66,9 @@ impl ExitCauses {
             .retain(|container| running.contains(container));
     }
 
-    /// `is_doubtful`: the container may have got a signal that this node's agent has not seen.
-    pub fn exited(&mut self, container: &str, is_doubtful: bool) {
-        let cause = if self.signalled.remove(container) || is_doubtful {
+    /// `is_shutdown`: the machine is shutting down, when systemd may signal containers without Docker's help.
+    pub fn exited(&mut self, container: &str, is_shutdown: bool) {
+        let cause = if self.signalled.remove(container) || is_shutdown {
             ExitCause::Stopped
         } else {
             ExitCause::ByItself
@@ -82,16 +100,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_an_exit_without_a_signal_or_a_doubt_is_the_container_s_own() {
+    fn only_an_exit_without_a_signal_or_a_shutdown_is_the_container_s_own() {
         let mut causes = ExitCauses::default();
         causes.signalled("stopped".into());
-        for (container, is_doubtful) in [
+        for (container, is_shutdown) in [
             ("stopped", false),
             ("stopped", false),
             ("rebooted", true),
             ("0123456789abcdef", false),
         ] {
-            causes.exited(container, is_doubtful);
+            causes.exited(container, is_shutdown);
         }
         let all = ["stopped", "rebooted", "0123456789abcdef", "running"];
         let found = all

@@ -7,6 +7,7 @@ use std::time::Duration;
 use swarmer_core::model::UnixMillis;
 
 use super::super::stacks::observation::Observation;
+use crate::spec::labels::MAY_FINISH;
 use crate::spec::pins::{ServiceVolumes, label};
 use crate::spec::task::TaskState;
 use crate::spec::{Service, slow_stop};
@@ -19,6 +20,8 @@ const STABLE_IF_SUSPECT: Duration = Duration::from_secs(20);
 const STARTED: Duration = Duration::from_secs(2);
 /// A replica that crashed within this time may crash again, so its replacement must outlive it.
 const CRASH_LOOP: Duration = Duration::from_mins(1);
+/// The servers finish or restart a one-off command within this time, unless its node cannot say why it has exited.
+const SUPERVISION: Duration = Duration::from_secs(30);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Stage {
@@ -170,10 +173,14 @@ impl<'c> Check<'c> {
             .partition(|task| is_current(task) && !self.has_old_ports(*task));
         let task = current.first().copied();
         let is_complete = |task: &ObservedTask| task.state() == TaskState::Complete;
+        let awaits_servers = tasks.first().is_some_and(|last| self.awaits_servers(*last));
         let has_completed = if self.is_job() {
             history.iter().any(is_complete)
         } else {
-            self.service.spec().is_one_shot() && history.first().is_some_and(is_complete)
+            self.may_complete()
+                && self.service.spec().may_end()
+                && !awaits_servers
+                && history.first().is_some_and(is_complete)
         };
         let stage = match task {
             _ if has_completed => Stage::Finished,
@@ -186,8 +193,40 @@ impl<'c> Check<'c> {
             task,
             history,
             is_outdated: !outdated.is_empty(),
-            is_abandoned: !has_completed && !is_wanted,
+            is_abandoned: !has_completed && !is_wanted && !awaits_servers,
         }
+    }
+
+    /// Whether an exit with code 0 is no error, although the service is no job.
+    fn may_complete(&self) -> bool {
+        let spec = self.service.spec();
+        spec.is_one_shot() || spec.has_label(MAY_FINISH)
+    }
+
+    /// Whether the servers may still finish or restart the service after this task: see [`super::supervision`].
+    fn awaits_servers(&self, task: ObservedTask) -> bool {
+        let spec = self.service.spec();
+        let may_finish = spec.has_label(MAY_FINISH) && task.state() == TaskState::Complete;
+        (spec.is_supervised() || may_finish)
+            && (!task.has_ended() || task.unchanged_for(self.now) < SUPERVISION)
+    }
+
+    /// Whether this deploy has run a job that must not be retried, and an attempt has not completed. Swarm starts
+    /// such a job again when it elects a leader.
+    fn has_failed_attempt(&self, slots: &[Slot<'_>]) -> bool {
+        let has_failed = |task: &ObservedTask| match task.state() {
+            TaskState::Failed => true,
+            // The task was given up together with its node.
+            TaskState::Running | TaskState::Shutdown | TaskState::Orphaned => {
+                !task.is_wanted() && !task.container_id().is_empty()
+            }
+            _ => false,
+        };
+        let attempts = slots.iter().flat_map(|slot| &slot.history);
+        self.is_updated
+            && self.is_job()
+            && self.service.spec().is_never_restarted()
+            && attempts.filter(|task| self.is_own(**task)).any(has_failed)
     }
 
     fn stage(&self, task: ObservedTask, history: &[ObservedTask]) -> Stage {
@@ -234,6 +273,11 @@ impl<'c> Check<'c> {
         let is_own = |slot: &Slot<'_>| slot.history.first().is_some_and(|task| self.is_own(*task));
         if is_short && abandoned.any(is_own) || self.service.spec().failed_run().is_some() {
             return Some("has failed, and Docker will not restart it");
+        }
+        if self.has_failed_attempt(slots) {
+            return Some(
+                "has failed, and Docker has started it again although it must not be retried",
+            );
         }
         let is_overdue = |task: ObservedTask| {
             task.state() == TaskState::Starting
@@ -295,7 +339,7 @@ impl<'c> Check<'c> {
     fn error(&self, task: ObservedTask) -> Option<String> {
         let error = match (task.error(), task.state()) {
             _ if !self.is_own(task) => return None,
-            ("", TaskState::Complete) if !self.is_job() && !self.service.spec().is_one_shot() => {
+            ("", TaskState::Complete) if !self.is_job() && !self.may_complete() => {
                 "the service is not a job, but its container exited with code 0"
             }
             ("", _) | (_, TaskState::Running | TaskState::Complete) => return None,

@@ -45,8 +45,6 @@ pub struct Goal {
     pub start_limits: BTreeMap<String, u64>,
     /// The tasks that had stopped before the deploy began. Their errors are not this deploy's.
     pub earlier_tasks: BTreeSet<String>,
-    /// The services that have finished if they exit: see [`finished`].
-    pub may_finish: BTreeSet<String>,
     /// A crash loop fails the deploy before its deadline.
     pub gives_up_early: bool,
 }
@@ -72,8 +70,6 @@ pub enum RolloutStep {
         services: BTreeSet<String>,
         is_last: bool,
     },
-    /// This service has exited, and must not be restarted. The value is the service as observed.
-    Finish(Service),
     /// Docker has cancelled a task. Write this service again when it is due, even if it is unchanged, with this `ForceUpdate`.
     Resume(String, u64),
     /// With one sentence for each service that is not ready.
@@ -106,7 +102,7 @@ pub struct Rollout {
     pub crashed: BTreeSet<String>,
     /// How often the update of each service was resumed.
     resumed: BTreeMap<String, usize>,
-    /// A sentence for each optional job that has failed.
+    /// A sentence for each optional job that has failed, and for each command that has completed.
     pub warnings: Vec<String>,
 }
 
@@ -277,11 +273,6 @@ impl Rollout {
         self.applied.insert(service.to_owned(), Some(Value::Null));
     }
 
-    /// Records that the container of a service was stopped, so that its exit does not finish the service.
-    pub fn interrupted(&mut self, service: &str) {
-        self.goal.may_finish.remove(service);
-    }
-
     pub fn is_all_applied(&self) -> bool {
         self.goal
             .services()
@@ -295,11 +286,6 @@ impl Rollout {
 
     pub fn next(&mut self, observation: &Observation, time: Time) -> RolloutStep {
         self.remember(observation, time.elapsed);
-        if let Some(service) = self.newly_finished(observation)
-            && time.unix < self.deadline
-        {
-            return RolloutStep::Finish(service.clone());
-        }
         let observed_for = |task: ObservedTask| {
             let since = self.states.get(task.id());
             since.map_or_default(|(_, since)| time.elapsed.saturating_sub(*since))
@@ -333,6 +319,7 @@ impl Rollout {
             .collect();
         let is_finished = |(readiness, _): &(Readiness, bool)| readiness.stage == Stage::Finished;
         if unwritten.is_empty() && services.values().all(is_finished) {
+            self.warnings.extend(self.goal.completions(observation));
             return RolloutStep::Succeed;
         }
         let mut waiting = missing(&services);

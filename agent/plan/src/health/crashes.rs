@@ -14,7 +14,7 @@ use crate::deploys::exit_causes::{ExitCause, ExitCauses};
 use crate::spec::Task;
 use crate::spec::checksum::checksum;
 use crate::spec::health_output::is_unhealthy;
-use crate::spec::task::TaskState;
+use crate::spec::task::{SUPERVISED_RESTART, TaskState};
 
 /// By the name of the service.
 pub const CRASHES: Record<Crashes> = Record::new("crashes/");
@@ -104,6 +104,13 @@ impl Crash {
         let has_crashed = matches!(state, TaskState::Failed | TaskState::Complete)
             && !task.container_id().is_empty()
             && !task.error().starts_with(CONTAINER_LOST);
+        let version = || {
+            let mut template = task.template().0.clone();
+            if let Some(count) = template.get_mut("ForceUpdate") {
+                *count = (task.template().force_update() % SUPERVISED_RESTART).into();
+            }
+            u32::try_from(checksum(template.to_string()) >> 32).unwrap_or(0)
+        };
         (has_crashed && now - time < QUIET).then(|| Self {
             task: task.id().to_owned(),
             node: node.to_owned(),
@@ -114,7 +121,7 @@ impl Crash {
             } else {
                 task.masked_error()
             },
-            version: u32::try_from(checksum(task.template().0.to_string()) >> 32).unwrap_or(0),
+            version: version(),
             container: task.container_id().to_owned(),
         })
     }

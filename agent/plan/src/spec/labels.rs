@@ -32,6 +32,8 @@ pub const SITE_CA_LABEL: &str = "swarmer.site-ca";
 
 /// Marks a one-off command or a job that has run, and that Swarm must not repeat.
 pub const FINISHED_LABEL: &str = "swarmer:finished";
+/// Marks a service that has finished if it exits by itself: see `deploys::finished`.
+pub const MAY_FINISH: &str = "swarmer:may-finish";
 
 /// Marks a volume that is to be replicated.
 pub const REPLICATE_LABEL: &str = "swarmer.replicate";

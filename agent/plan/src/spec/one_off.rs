@@ -1,5 +1,6 @@
 //! The names and labels of the Swarm services that `swarmer run` and scheduled jobs create.
 
+use super::labels::MAY_FINISH;
 use crate::spec::Spec;
 
 /// The ID of the session that keeps the service alive, [`DETACHED`] or [`SCHEDULED`].
@@ -58,7 +59,20 @@ impl Spec {
 
     /// Writing the template of a scheduled job runs nothing, so it does not count.
     pub fn is_never_restarted(&self) -> bool {
-        self.restart_condition() == "none" && !self.is_job_template()
+        self.restart_condition() == "none" && !self.is_job_template() && !self.is_supervised()
+    }
+
+    /// Whether the servers restart the service in Swarm's place: see `deploys::supervision`.
+    pub fn is_supervised(&self) -> bool {
+        self.restart_condition() == "none" && self.has_label(MAY_FINISH)
+    }
+
+    /// Leaves the restarts of a service that may be a one-off command to Swarm.
+    pub fn end_supervision(&mut self) {
+        if self.is_supervised() {
+            self.set_restart_condition("any");
+        }
+        self.remove_label(MAY_FINISH);
     }
 }
 

@@ -24,6 +24,10 @@ const REPLACING: [&str; 5] = [
     "LogDriver",
 ];
 
+/// What a server adds to `ForceUpdate` when it restarts a service in Swarm's place. Everybody else adds 1. Like a
+/// restart by Swarm, it begins no new version, so that repeated failures show as a crash loop.
+pub(crate) const SUPERVISED_RESTART: u64 = 1_000_000;
+
 /// The error of a task that the start guard has not let start.
 pub const START_CANCELLED: &str =
     "the start was cancelled while the task waited for its predecessor";
@@ -189,7 +193,7 @@ impl Task {
         let is_placed = own.placement() == wanted.placement() || node.qualifies(service.spec());
         is_placed
             && REPLACING.iter().all(|key| own.0[key] == wanted.0[key])
-            && own.force_update() == wanted.force_update()
+            && own.force_update() % SUPERVISED_RESTART == wanted.force_update() % SUPERVISED_RESTART
             && run_of(self) == run_of(service.job_status())
     }
 

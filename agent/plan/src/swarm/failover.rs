@@ -100,7 +100,7 @@ impl fmt::Display for NoFailover {
             Self::TurnedOff => "the label swarmer.failover turns failover off",
             Self::Volume => "its containers have a volume, which another node does not have",
             Self::VolumesUnknown => "no node has reported yet whether its image declares a volume",
-            Self::RunsOnce => "its tasks are never restarted",
+            Self::RunsOnce => "it may be a one-off command, which must not run twice",
             Self::Updating => "an update of the service is running or paused",
             Self::Overridden => "its replica count was set during the failover",
             Self::NoRoom => "no other node can run another replica",

@@ -38,10 +38,9 @@ x-command: &command
   command: [sh, -c, "trap 'exit 0' TERM; until [ -e /tmp/end ]; do sleep 1; done; sleep 1; exit $$(cat /tmp/end)"]
   deploy: { placement: { constraints: [node.hostname == w1] } }
 services:
-  import: *command
+  import: { <<: *command, healthcheck: { test: [CMD, "true"] } }
   failed: *command
   stopped: *command
-  old: *command
   dead: { <<: *command, restart: "no", healthcheck: { test: [CMD, "true"] } }
   late:
     <<: *command
@@ -201,8 +200,9 @@ fn check_exits(cluster: &Cluster, target: &Receiver) -> Result<()> {
     let project = project(cluster, "exits", EXITS)?;
     let worker = cluster.node("w1");
     project.run("up")?;
-    // Version 0.3.0 deploys the same service without this label.
-    project.docker("service update -d --label-rm swarmer:may-finish exits_old")?;
+    let condition = "{{.Spec.TaskTemplate.RestartPolicy.Condition}}";
+    let condition = project.docker(&format!("service inspect -f {condition} exits_import"))?;
+    ensure!(condition.trim() == "none", "Swarm would repeat the import");
     project.prints("up", "nothing has changed")?;
     project.run("up --profile late --detach")?;
     let runs = |name: &str| -> Result<usize> {
@@ -213,15 +213,12 @@ fn check_exits(cluster: &Cluster, target: &Receiver) -> Result<()> {
     };
     inside(cluster, "exits_import", "echo 0 >/tmp/end")?;
     inside(cluster, "exits_failed", "echo 3 >/tmp/end")?;
-    inside(cluster, "exits_old", "echo 0 >/tmp/end")?;
     inside(cluster, "exits_dead", "echo 1 >/tmp/end")?;
     sh(worker, "docker stop $(docker ps -qf name=exits_stopped)")?;
-    for service in ["exits_stopped", "exits_old"] {
-        until(cluster, &format!("{service} is restarted"), || {
-            ensure!(runs(service)? == 2);
-            Ok(())
-        })?;
-    }
+    until(cluster, "exits_stopped is restarted", || {
+        ensure!(runs("exits_stopped")? == 2);
+        Ok(())
+    })?;
     wait_for(cluster, "exits_import", "completed", None)?;
     wait_for(cluster, "exits_dead", "failing", Some("service_no_tasks"))?;
     ensure!(runs("exits_import")? == 1, "the import has run again");

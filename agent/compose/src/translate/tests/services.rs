@@ -133,7 +133,7 @@ fn dependencies_order_the_deploy_and_make_jobs() {
         done.at("db", "/TaskTemplate/Networks/0/Aliases"),
         json!(["database", "db"])
     );
-    assert_eq!(Vec::from_iter(done.may_finish), ["shop_seed"]);
+    assert_eq!(Vec::from_iter(done.may_finish), ["shop_db", "shop_seed"]);
 }
 
 #[test]

@@ -1,6 +1,6 @@
 //! The one-off commands of a deploy: see [`finished`].
 
-use super::{Goal, Observation, Readiness, Rollout, Stage, finished};
+use super::{Goal, Observation, Readiness, Stage, finished};
 use crate::spec::Service;
 
 pub(super) const COMMAND_FAILED: &str = "has failed, and is not restarted";
@@ -19,25 +19,21 @@ impl Goal {
             readiness.cause = Some((String::new(), cause));
         }
     }
-}
 
-impl Rollout {
-    /// A service that must be scaled to 0. Swarm does not remove a task that changes at the same moment, and would
-    /// keep restarting it, so the update is repeated until no task is wanted.
-    pub(super) fn newly_finished<'o>(&self, observation: &'o Observation) -> Option<&'o Service> {
-        let candidates = self.goal.may_finish.iter();
-        let written = candidates.filter(|name| self.applied.contains_key(*name));
-        let mut services = written.filter_map(|name| observation.service(name));
-        services.find(|service| {
-            let mut tasks = observation.tasks_of(service);
-            if finished::is_finished(service.spec()) {
-                return finished::has_stray_task(observation, service);
-            }
-            service.spec().replicas() == Some(1)
-                && tasks.any(|task| {
-                    let is_own = !self.goal.earlier_tasks.contains(task.id());
-                    finished::ends_command(&task) && is_own && task.is_current(service)
-                })
-        })
+    /// A warning for each command that has completed during the deploy, because its exit may be a server's mistake.
+    pub(super) fn completions(&self, observation: &Observation) -> Vec<String> {
+        let names = self.services().filter(|name| !self.off.contains(*name));
+        let services = names.filter_map(|name| observation.service(name));
+        let completed = services.filter(|service| {
+            let spec = service.spec();
+            finished::is_finished(spec) && finished::failure_code(spec).is_none()
+        });
+        let warning = |service: &Service| {
+            format!(
+                "{} has exited with code 0, so it counts as finished and is not restarted. If it must keep running, give it `restart: always`",
+                service.name()
+            )
+        };
+        completed.map(warning).collect()
     }
 }

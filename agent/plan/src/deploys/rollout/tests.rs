@@ -1,4 +1,5 @@
 mod cancelled;
+mod commands;
 mod dependencies;
 
 use std::time::Duration;
@@ -135,7 +136,6 @@ impl Swarm {
                 let last = if is_last { " last" } else { "" };
                 format!("apply{last} {}", Vec::from_iter(services).join(" "))
             }
-            RolloutStep::Finish(service) => format!("finish {}", string(&service["ID"])),
             RolloutStep::Wait(waiting) => format!("wait {}", waiting.join("; ")),
             RolloutStep::Resume(service, forced) => format!("resume {service} {forced}"),
             RolloutStep::Succeed => "succeed".to_owned(),
@@ -446,25 +446,6 @@ fn a_replica_whose_agent_is_unreachable_must_outlast_swarms_failure_detection() 
     swarm.seen.suspect_nodes.insert("s1".to_owned());
     assert!(!swarm.rollout.goal.is_met(&swarm.seen, UnixMillis(START)));
     assert_eq!(swarm.run(4), (24, "succeed".to_owned()));
-}
-
-#[test]
-fn a_service_that_may_finish_is_stopped_when_it_exits_with_0() {
-    for (state, may_finish) in [("failed", true), ("complete", false), ("complete", true)] {
-        let mut swarm = Swarm::of(&[replicated("seed", 1)]);
-        let goal = &mut swarm.rollout.goal;
-        goal.may_finish.extend(may_finish.then(|| "seed".into()));
-        swarm.add("seed", 1, state, 1);
-        swarm.add("seed", 1, "ready", 2);
-        let finishes = state == "complete" && may_finish;
-        assert_eq!(swarm.step(2) == "finish seed", finishes, "{state}");
-        if finishes {
-            finished::set_finished(swarm.seen.services[0].spec_mut(), None);
-            assert_eq!(swarm.step(3), "finish seed", "Swarm has missed the task");
-            swarm.seen.tasks[1]["DesiredState"] = json!("remove");
-            assert_eq!(swarm.step(3), "succeed");
-        }
-    }
 }
 
 #[test]

@@ -22,6 +22,7 @@ views! {
     ListedContainerView {
         id: &'j str = Id;
         names: List<'j, &'j str> = Names;
+        created_seconds: u64 = Created;
         image: &'j str = Image;
         image_id: &'j str = ImageID;
         state: &'j str = State;

@@ -53,7 +53,7 @@ objects! {
         ports: List<'j, PortView<'j>> = EndpointSpec.Ports;
         template, set_template: TemplateView<'j> = TaskTemplate;
         force_update, set_force_update: u64 = TaskTemplate.ForceUpdate;
-        restart_condition: &'j str = TaskTemplate.RestartPolicy.Condition;
+        restart_condition, set_restart_condition: &'j str = TaskTemplate.RestartPolicy.Condition;
         constraints, set_constraints: List<'j, &'j str> = TaskTemplate.Placement.Constraints;
         platforms, set_platforms: &'j Value = TaskTemplate.Placement.Platforms;
         networks: List<'j, AttachmentView<'j>> = TaskTemplate.Networks;
