@@ -132,8 +132,11 @@ impl Deploys {
         let (Some(series), Some(mut lines)) = (crashes.series.last_mut(), lines) else {
             return Ok(());
         };
-        Self::cut_lines(&mut lines);
-        series.sealed_log = self.seal_value(&lines).unwrap_or_default();
+        // Another server may have saved the log and removed the container since the observation.
+        if !lines.is_empty() {
+            Self::cut_lines(&mut lines);
+            series.sealed_log = self.seal_value(&lines).unwrap_or_default();
+        }
         let crash = has_begun.then(|| series.first.event(name));
         let write = CRASHES.named(name).put(Some(&crashes), Some(index))?;
         if self.store.compare_and_set(write).await? {
