@@ -42,8 +42,8 @@ pub use self::project::{
 use self::sections::Sections;
 pub use self::translate::{
     Build, Inputs, LocalData, LocalEntry, LocalFiles, MountQuestion, Note, PinnedVolume,
-    PortQuestion, SourceData, SourceMount, Translation, anonymous_volume, directory_volume,
-    mount_key, set_image, withhold_declined_ports,
+    PortQuestion, SourceData, SourceMount, Translation, mount_key, set_image,
+    withhold_declined_ports,
 };
 pub use keys::bytes;
 use swarmer_core::config::diagnostics::Diagnostics;

@@ -14,6 +14,8 @@ pub mod inputs;
 pub mod log_excerpt;
 pub mod logins;
 pub mod migrations;
+pub mod options;
+pub mod planner;
 mod policy_fields;
 pub mod project;
 mod readiness;

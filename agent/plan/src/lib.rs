@@ -42,6 +42,7 @@ pub mod site;
 pub mod spec;
 pub mod stacks;
 pub mod stats;
+pub mod storage;
 pub mod support;
 pub mod swarm;
 pub mod upgrade;

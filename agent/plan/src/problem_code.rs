@@ -19,6 +19,7 @@ swarmer_core::codes! {
         HostDataLeftBehind = "host_data_left_behind",
         HostDropped = "host_dropped",
         HostTaken = "host_taken",
+        ImageFilesHidden = "image_files_hidden",
         InputsChanged = "inputs_changed",
         LocalDataLeftBehind = "local_data_left_behind",
         NameAmbiguous = "name_ambiguous",
@@ -88,17 +89,17 @@ swarmer_core::codes! {
         VolumeAnonymous = "volume_anonymous",
         VolumeChanged = "volume_changed",
         VolumeFinding = "volume_finding",
-        VolumeNodeUnreachable = "volume_node_unreachable",
+
         VolumeNotMounted = "volume_not_mounted",
         VolumeNotReplicated = "volume_not_replicated",
-        VolumeSecondWriter = "volume_second_writer",
+
     }
 }
 
 /// How a script accepts a kind of risk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Acceptance {
-    /// With `--accept` or `--yes`. No new kind gets this, because scripts pass `--yes` for other reasons.
+    /// With `--accept` or `--yes`. No risk to data gets this, because scripts pass `--yes` for other reasons.
     Yes,
     /// With `--accept`, for one request.
     Once,
@@ -110,20 +111,17 @@ impl ProblemCode {
     /// Returns `None` if the code is not that of a risk.
     pub fn acceptance(&self) -> Option<Acceptance> {
         match self {
-            Self::DataMissing
-            | Self::DataNotPinned
-            | Self::DataStranded
-            | Self::InputsChanged
-            | Self::ServiceOutsideProject
-            | Self::StackConverted
-            | Self::VolumeOfOtherStack
-            | Self::VolumeReplaced
-            | Self::WriterAdded => Some(Acceptance::Yes),
+            Self::InputsChanged | Self::ServiceOutsideProject | Self::StackConverted => {
+                Some(Acceptance::Yes)
+            }
             Self::AnonymousDataLost
             | Self::BackupAfterLoss
             | Self::BackupFailed
             | Self::CertificateUntrusted
             | Self::CheckoutOutdated
+            | Self::DataMissing
+            | Self::DataNotPinned
+            | Self::DataStranded
             | Self::ExternalVolumeMissing
             | Self::HostDataLeftBehind
             | Self::HostDropped
@@ -131,11 +129,15 @@ impl ProblemCode {
             | Self::ValueReverted
             | Self::VariablesOverridden
             | Self::VariablesVanished
-            | Self::VolumeAbandoned => Some(Acceptance::Once),
+            | Self::VolumeAbandoned
+            | Self::VolumeOfOtherStack
+            | Self::VolumeReplaced
+            | Self::WriterAdded => Some(Acceptance::Once),
             Self::DataInSourceMount
             | Self::DataPerReplica
             | Self::EnvFileOfOtherStack
             | Self::HostTaken
+            | Self::ImageFilesHidden
             | Self::NameAmbiguous
             | Self::PortOfSsh
             | Self::StartGuardMissing => Some(Acceptance::Remembered),

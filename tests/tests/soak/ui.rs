@@ -110,7 +110,7 @@ fn an_operator_sees_why_a_service_does_not_run_and_repairs_it() -> Result<()> {
         cluster.engine(name).import_busybox("busybox:test")?;
     }
     // A failover would make Swarm forget the worker's task, and the last phase needs that task.
-    let create = "service create -d --no-resolve-image --name greeter --env A=b --label swarmer.failover=off --env SERVICE_NAME=hi -p 8080 --mount type=bind,src=/tmp,dst=/data";
+    let create = "service create -d --no-resolve-image --name greeter --env A=b --label swarmer.failover=off --env SERVICE_NAME=hi -p 8080 --mount src=greetings,dst=/data,volume-opt=type=ramfs,volume-opt=device=greetings";
     let says = "while true; do echo hello; sleep 1; done";
     let create: Vec<&str> = create
         .split(' ')
@@ -127,7 +127,8 @@ fn an_operator_sees_why_a_service_does_not_run_and_repairs_it() -> Result<()> {
     let scaled = process::output(&mut server.swarmer_as_root(&["scale", "greeter=2"])?)?;
     let warning = process::printed(&scaled);
     ensure!(
-        !scaled.status.success() && warning.contains("2 replicas of greeter would write to /tmp"),
+        !scaled.status.success()
+            && warning.contains("2 replicas of greeter would write to greetings"),
         "{warning}"
     );
     person("typo")?;

@@ -60,10 +60,8 @@ impl Consent {
             let flags = accept.missing_flags(risks, question.is_always_asked);
             self.confirm_or_add(&flags, question.act, &[], false)?;
         }
-        let mut accepted = Accepted::of(risks);
-        accepted.0.extend(accept.codes.iter().cloned());
         Ok(Confirmation {
-            accepted,
+            accepted: accept.and(risks),
             was_asked: !is_settled,
         })
     }
@@ -96,6 +94,13 @@ impl Accept {
         Self {
             codes: codes.collect(),
         }
+    }
+
+    /// The flag's codes, and those of the confirmed `risks`.
+    pub(crate) fn and(&self, risks: &[Risk]) -> Accepted {
+        let mut accepted = Accepted::of(risks);
+        accepted.0.extend(self.codes.iter().cloned());
+        accepted
     }
 
     /// Fails if no flag accepts one of these risks.

@@ -22,6 +22,8 @@ use crate::client::connect::{self, Connect};
 use crate::failure::Failure;
 
 const CHANGE_CHECK: &str = "/v1/swarmer/swarm/change-check/";
+/// The upgrade's plan has already judged the anonymous volumes of the node that it empties.
+const ACCEPTED: &str = "accept=anonymous_data_lost,data_per_replica";
 const LEAVE: &str = "/v1/swarmer/leave";
 const RELEASE: &str = "/v1/swarmer/site/release-floating-ip";
 const SERVICES: &str = "/v1/swarmer/swarm/services/";
@@ -344,7 +346,7 @@ async fn set(server: &AgentClient, node: &str, availability: &str) -> Result<(),
 
 /// Replaces the service's tasks, as its update policy says.
 pub(super) async fn restart(server: &AgentClient, service: &str) -> Result<(), Failure> {
-    let path = format!("{SERVICES}{}?restart", escape_path(service));
+    let path = format!("{SERVICES}{}?restart&{ACCEPTED}", escape_path(service));
     connect::put(server, &path, "").await?;
     Ok(())
 }
@@ -358,7 +360,10 @@ async fn may_add_replica(server: &AgentClient, service: &Moving) -> Result<bool,
 }
 
 async fn scale(server: &AgentClient, service: &str, replicas: u64) -> Result<(), Failure> {
-    let path = format!("{SERVICES}{}?replicas={replicas}", escape_path(service));
+    let path = format!(
+        "{SERVICES}{}?replicas={replicas}&{ACCEPTED}",
+        escape_path(service)
+    );
     connect::put(server, &path, "").await?;
     Ok(())
 }

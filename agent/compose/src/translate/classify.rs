@@ -56,12 +56,6 @@ pub(super) fn is_confidential(path: &str) -> bool {
             .any(|word| name.contains(word))
 }
 
-/// Whether a volume's name or mount point suggests a database, which must never have a second writer.
-pub(super) fn may_be_database(name: &str, target: &str) -> bool {
-    let has_name = |text: &str| text.ends_with("data") || text.ends_with("db");
-    has_name(name) || has_name(target) || below(target, "/var/lib").is_some()
-}
-
 fn names_data_directory(path: &str) -> bool {
     let name = file_name(path).to_ascii_lowercase();
     name.ends_with("data") || is_one_of(DATA_DIRECTORIES, &name)

@@ -50,7 +50,7 @@ use super::{ComposeFile, Dialect, depends_on};
 pub use self::binds::MountQuestion;
 pub use self::build::{Build, set_image};
 pub use self::inputs::{Inputs, LocalEntry, LocalFiles};
-pub use self::names::{anonymous_volume, directory_volume, mount_key};
+pub use self::names::mount_key;
 pub use self::notes::Note;
 pub use self::ports::PortQuestion;
 pub use self::ports::withhold_declined_ports;

@@ -4,10 +4,11 @@
 
 pub(super) use swarmer_core::paths::normalized;
 use swarmer_core::paths::{absolute, components};
+use swarmer_plan::spec::volume_names::hash;
+pub(super) use swarmer_plan::spec::volume_names::{anonymous_volume, directory_volume, slug};
 
 /// Docker allows 64 characters in a config's name, and the deploy appends a version such as `_12`.
 const CONFIG_PREFIX: usize = 48;
-const VOLUME_SLUG: usize = 60;
 
 /// Returns the key under which a stack remembers the bind mount of `path`, which may be relative to the
 /// project's directory. The key has one of the forms `./data`, `../data`, `~/data` and `/srv/data`.
@@ -61,44 +62,9 @@ pub(super) fn file_name(path: &str) -> &str {
     path.rsplit('/').next().unwrap_or_default()
 }
 
-/// The volume that replaces a bind-mounted directory, such as `shop_dir-data` for `./data`.
-pub fn directory_volume(stack: &str, key: &str) -> String {
-    let path = key.trim_prefix("./");
-    format!("{stack}_dir-{}", unique_slug(path))
-}
-
-/// The volume that replaces an anonymous one, such as `shop_db.var-lib-mysql`.
-pub fn anonymous_volume(stack: &str, service: &str, target: &str) -> String {
-    let slug = unique_slug(target.trim_start_matches('/'));
-    format!("{stack}_{service}.{slug}")
-}
-
 /// The config that holds a bind-mounted file.
 pub(super) fn config(stack: &str, key: &str) -> String {
     let readable = format!("{stack}_{}", slug(file_name(key)));
     let readable: String = readable.chars().take(CONFIG_PREFIX).collect();
     format!("{readable}-{}", hash(&format!("{stack} {key}")))
-}
-
-/// Replaces each run of characters other than letters, digits and `_` with one hyphen.
-pub(super) fn slug(text: &str) -> String {
-    let words = text.split(|c: char| !c.is_ascii_alphanumeric() && c != '_');
-    let words: Vec<&str> = words.filter(|word| !word.is_empty()).collect();
-    words.join("-")
-}
-
-/// A slug that no other path has. It ends with a hash if the path cannot be read back from it.
-fn unique_slug(path: &str) -> String {
-    let slug: String = slug(path).chars().take(VOLUME_SLUG).collect();
-    match slug.as_str() {
-        "" => hash(path),
-        _ if slug.replace('-', "/") == path => slug,
-        _ => format!("{slug}-{}", hash(path)),
-    }
-}
-
-/// The 32-bit FNV-1a hash. The standard library's hashes may change between releases.
-fn hash(text: &str) -> String {
-    let step = |hash: u32, byte: u8| (hash ^ u32::from(byte)).wrapping_mul(0x0100_0193);
-    format!("{:08x}", text.bytes().fold(0x811c_9dc5, step))
 }

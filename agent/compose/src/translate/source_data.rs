@@ -2,8 +2,9 @@
 //! out, so the data would be in the container, and each release would reset it.
 
 use std::collections::BTreeSet;
+use swarmer_plan::spec::storage;
 
-use super::classify::{is_data_in_source, is_searched_for_data, may_be_code, may_be_database};
+use super::classify::{is_data_in_source, is_searched_for_data, may_be_code};
 use super::inputs::{LocalEntry, LocalFiles};
 use super::mounts::ServiceMount;
 use super::names::{below, join};
@@ -138,6 +139,10 @@ fn keeps(other: &ServiceMount<'_>, code: &ServiceMount<'_>, path: &str) -> bool 
     if other.service == code.service {
         is_same_directory || overlaps(&other.mount.target, &code.mount.target)
     } else {
-        is_same_directory && may_be_database("", &other.mount.target)
+        let mount = storage::Mount {
+            path: other.mount.target.clone(),
+            ..storage::Mount::default()
+        };
+        is_same_directory && mount.may_be_database()
     }
 }

@@ -3,18 +3,19 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Value, json};
+use swarmer_core::paths::normalized;
 use swarmer_plan::spec::checksum::checksum;
 use swarmer_plan::spec::choices::MountKind;
 use swarmer_plan::spec::json::{items_mut, string};
 use swarmer_plan::spec::labels::{CACHE_LABEL, CACHE_PATHS_LABEL, SHARED_LABEL};
-use swarmer_plan::spec::pins::holds_served_files;
 use swarmer_plan::spec::stack::Stack;
+use swarmer_plan::spec::storage::{Mount, Source, writers};
 use swarmer_plan::spec::views::MountView;
 
 use super::super::keys::Keys;
 use super::super::mounts;
 use super::binds::{Bind, Binds};
-use super::classify::{holds_data, may_be_database, may_be_edited};
+use super::classify::{holds_data, may_be_edited};
 use super::context::{Context, Service, push};
 use super::mounts::ServiceMount;
 use super::{configs, names};
@@ -48,6 +49,8 @@ struct Volume {
     origin: String,
     is_named: bool,
     has_cache_label: bool,
+    /// The file says that the volume tolerates several writers.
+    is_labelled_shared: bool,
     /// A service writes to the volume without marking it as a cache.
     has_data_writer: bool,
     local: Option<LocalData>,
@@ -127,6 +130,7 @@ impl Volumes {
             volume.has_data_writer |= !one.is_cache;
         }
         push(&mut service.container()["Mounts"], spec);
+        volume.is_labelled_shared |= service.spec.is_marked(&one.mount.target, SHARED_LABEL);
         volume
     }
 
@@ -179,7 +183,9 @@ impl Volumes {
     ) {
         let target = &one.mount.target;
         // Under Compose each replica has its own anonymous volume, so replicas must not share a named one.
-        if !is_inherited && (service.is_job() || service.has_several_tasks()) {
+        // The content of an image's directory that is no data must come from each new image.
+        let follows_image = one.is_cache && one.is_from_image;
+        if !is_inherited && (follows_image || service.is_job() || service.has_several_tasks()) {
             let mut spec = generated(context, "", one);
             if one.is_cache {
                 spec["VolumeOptions"]["Labels"][CACHE_LABEL] = json!("true");
@@ -243,6 +249,12 @@ impl Volumes {
     ) -> Vec<PinnedVolume> {
         let mut pinned = Vec::new();
         for (name, volume) in &self.by_name {
+            let source = Source::Volume(name.clone());
+            let running = services.iter().filter(|service| !service.is_job());
+            let writers = writers(&source, running.map(|service| &service.spec));
+            let mut mounts = services.iter().flat_map(|service| service.spec.storage());
+            let is_shared = writers > 1
+                && mounts.all(|mount| mount.source != source || mount.is_shared(writers));
             let users = services
                 .iter_mut()
                 .filter(|service| volume.users.contains(service.name));
@@ -262,7 +274,7 @@ impl Volumes {
                     );
                     context.notes.warn(service.name, text);
                 } else {
-                    if volume.writers.len() > 1 {
+                    if is_shared {
                         label_mounts(service, name, SHARED_LABEL);
                     }
                     service.constrain(format!("node.labels.volume.{name} == here"));
@@ -288,8 +300,7 @@ impl Volumes {
         pinned
     }
 
-    /// Whether the service writes to storage that no other running service writes to. Storage that the file
-    /// already gives several writers is taken to tolerate one more during an update, unless it may be a database.
+    /// Whether the service writes to storage that may not tolerate a second writer during an update.
     ///
     /// `web_servers` is given for a backend. They only serve its files, even if their mounts are not read-only.
     pub(super) fn has_exclusive_data(
@@ -301,18 +312,19 @@ impl Volumes {
         let is_writer = |name: &&String| {
             !jobs.contains(name.as_str()) && web_servers.is_none_or(|all| !all.contains(*name))
         };
-        service.spec.mounts().any(|mount| {
-            let source = mount.source();
-            let is_shared = self.by_name.get(source).is_some_and(|volume| {
-                let running = volume.writers.iter().filter(is_writer);
-                let target = mount.target();
-                volume.is_cache() || running.count() > 1 && !may_be_database(source, target)
-            });
-            !mount.is_read_only()
-                && !source.is_empty()
-                && !source.ends_with(".sock")
-                && !is_shared
-                && !self.is_served(mount.0, service.is_behind_proxy(), web_servers)
+        service.spec.storage().any(|mount| {
+            let volume = self.by_name.get(&mount.source.to_string());
+            let writers =
+                volume.map_or(1, |volume| volume.writers.iter().filter(is_writer).count());
+            // The label may be the translation's own, which has counted the web servers.
+            let is_labelled_shared =
+                mount.is_labelled_shared && volume.is_none_or(|volume| volume.is_labelled_shared);
+            !mount.source.is_per_task()
+                && !Mount {
+                    is_labelled_shared,
+                    ..mount
+                }
+                .is_shared(writers)
         })
     }
 
@@ -329,7 +341,11 @@ impl Volumes {
             !volume.is_cache()
                 && (is_behind_proxy
                     || web_servers.is_some_and(|all| !volume.users.is_disjoint(all)))
-        }) && holds_served_files(MountView(mount))
+        }) && Mount {
+            path: normalized(MountView(mount).target()),
+            ..Mount::default()
+        }
+        .is_uploads()
     }
 
     /// Declares that a service's old and new container may both write the files that are served.

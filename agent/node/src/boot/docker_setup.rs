@@ -208,6 +208,8 @@ pub(super) fn deploys(joined: &Joined<'_>, server: &RaftServer) -> Arc<Deploys> 
         let supervisor =
             Supervisor::run(Arc::clone(&engine), Arc::clone(&deploys), shutdown.clone());
         agent.tasks.critical("one-off services", supervisor);
+        let adoption = deploys::AdoptionLoop::run(Arc::clone(&deploys), shutdown.clone());
+        agent.tasks.critical("adoption of storage", adoption);
         let failures = FailureReporter {
             node: agent.node.id,
             store: Arc::clone(&store),

@@ -90,7 +90,10 @@ fn images(
         && let Some(server) = server
     {
         let deploys = Arc::clone(&server.deploys);
-        deploys.copy_images_with(ImageCopier::starter(images.clone(), Arc::clone(&engine)));
+        deploys.use_registry(
+            images.clone(),
+            ImageCopier::starter(images.clone(), Arc::clone(&engine)),
+        );
         let copies = ImageCopyLoop::run(images.clone(), engine, deploys, tasks.shutdown().clone());
         tasks.critical("copies of images", copies);
     }

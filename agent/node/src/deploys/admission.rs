@@ -1,28 +1,26 @@
 //! Admits a deploy: plans it, checks it, and records it unless it is a dry run. A refusal changes nothing.
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
-use serde_json::Value;
 use swarmer_cluster::local_node::LocalNode;
 use swarmer_cluster::membership::authority::Authority;
 use swarmer_core::model::{ClusterStatus, Operator, Requester, UnixMillis};
 use swarmer_plan::access::previews::{PREVIEWS, Preview, claimed_by};
-use swarmer_plan::deploys::project::{PROJECTS, orphan_problems};
+use swarmer_plan::deploys::project::PROJECTS;
 use swarmer_plan::deploys::variables::pattern_of;
 use swarmer_plan::deploys::verdict::Verdict;
 use swarmer_plan::problem_code::ProblemCode;
 use swarmer_plan::proxy::{CaOptionsChange, Setting, SettingChange};
-use swarmer_plan::risks::Accepted;
+use swarmer_plan::risks::{Accepted, Admitted, NotAdmitted};
 use swarmer_plan::spec::choices::Choices;
 use swarmer_plan::stacks::stack_changes::{StackPlan, StackProblem};
 use swarmer_plan::versions;
-use swarmer_plan::volumes::{VOLUMES, added_writers, replaced_data};
+
 use swarmer_runtime::task::clock;
 
 use super::policy::ask_for_logins;
-use super::{Content, DeployError, Deploys, PresentStack, previews, safeguards};
+use super::{Content, DeployError, Deploys, Planned, PresentStack, previews, safeguards};
 use crate::docker::EngineError;
 use crate::proxy::{self, ProxyCommands};
 
@@ -31,14 +29,11 @@ pub struct Server<'s> {
     pub deploys: &'s Deploys,
     pub node: &'s LocalNode,
     pub authority: &'s Authority,
-    /// Returns the configuration of an image in the cluster's registry.
-    pub image_config: Box<dyn Fn(String) -> BoxFuture<'s, Option<Value>> + Send + Sync + 's>,
     /// Returns the status, which has the nodes' reports.
     pub status: Box<dyn Fn() -> BoxFuture<'s, ClusterStatus> + Send + Sync + 's>,
 }
 
 pub struct DeployRequest {
-    pub content: Content,
     pub source: Source,
     /// It has the timeout, the commit and the other options that are stored with the result.
     pub verdict: Verdict,
@@ -69,7 +64,7 @@ pub struct Project {
     pub started: Option<UnixMillis>,
     /// The commit replaces the recorded one even if nothing changes.
     pub adopts_commit: bool,
-    pub orphans: BTreeSet<String>,
+
     /// The proxy gets this setting if it is disabled.
     pub proxy: Option<Setting>,
     /// The risks that the client has found.
@@ -78,14 +73,13 @@ pub struct Project {
 
 impl DeployRequest {
     /// Fails if the plan cannot be deployed, is not the confirmed one, or has a risk that the request does not name.
-    fn check_consent(&self, plan: &StackPlan) -> Result<(), DeployError> {
-        if let Some(problem) = plan.problems.iter().find(|problem| problem.fails) {
-            return Err(EngineError::of_deploy(problem.what.clone()).into());
+    fn admit(&self, planned: Planned) -> Result<Admitted<Planned>, DeployError> {
+        let is_other_plan = self.confirmed_plan.is_some() && self.confirmed_plan != planned.plan.id;
+        match self.accepted.admit(planned) {
+            Err(NotAdmitted::Fails(why)) => Err(EngineError::of_deploy(why).into()),
+            _ if is_other_plan => Err(DeployError::PlanChanged),
+            admitted => Ok(admitted?),
         }
-        if self.confirmed_plan.is_some() && self.confirmed_plan != plan.id {
-            return Err(DeployError::PlanChanged);
-        }
-        Ok(self.accepted.check(plan.risks())?)
     }
 }
 
@@ -102,40 +96,33 @@ impl Server<'_> {
     /// Returns the plan as the caller may see it. It has a number if a deploy has started.
     pub fn admit(
         &self,
+        mut content: Content,
         mut request: DeployRequest,
     ) -> BoxFuture<'_, Result<StackPlan, DeployError>> {
         Box::pin(async move {
             let deploys = self.deploys;
+            let name = &content.stack.name.clone();
             deploys.store.linearize().await?;
             versions::check_running(&deploys.store.state())
                 .map_err(|older| DeployError::Invalid(older.to_string()))?;
-            deploys.check_variables(&request.content, request.pattern.as_deref())?;
+            deploys.check_variables(&content, request.pattern.as_deref())?;
             let project = request.source.project();
             let adopts_commit = project.is_some_and(|project| project.adopts_commit);
             if let Some(started) = project.and_then(|project| project.started) {
-                deploys.check_not_removed(&request.content.stack.name, started)?;
+                deploys.check_not_removed(name, started)?;
             }
-            let present = deploys.present(&request.content.stack.name).await?;
-            let (mut plan, is_settled) = match self
-                .plan_with_data(&mut request.content, &present)
-                .await
-            {
-                Err(error) if request.is_dry_run => return ask_for_logins(error, &request.content),
+            let present = deploys.present(name).await?;
+            content.options.request.may_pull = !request.is_dry_run;
+            let mut planned = match deploys.checked_plan(content).await {
+                Err(error) if request.is_dry_run => return ask_for_logins(error),
                 planned => planned?,
             };
-            let content = &request.content;
-            let name = &request.content.stack.name;
-            self.check(&request, &present, &mut plan).await?;
-            if plan.back_to.is_some() {
-                deploys
-                    .check_rollback(content, &mut plan, is_settled)
-                    .await?;
-            }
-            self.review_risks(&request, &mut plan)?;
-            let unmasked =
-                (request.shows_values && !content.options.by_deployer).then(|| plan.clone());
-            safeguards::mask(self, content, &mut plan).await;
-            let mut shown = unmasked.unwrap_or_else(|| plan.clone());
+            self.check(&request, &present, &mut planned).await?;
+            self.review_risks(&request, &mut planned)?;
+            let unmasked = (request.shows_values && !planned.content.options.by_deployer)
+                .then(|| planned.plan.clone());
+            safeguards::mask(self, &mut planned).await;
+            let mut shown = unmasked.unwrap_or_else(|| planned.plan.clone());
             if let Some(id) = request.verdict.request.as_ref()
                 && !request.is_dry_run
             {
@@ -144,101 +131,99 @@ impl Server<'_> {
             if request.is_dry_run || shown.number.is_some() {
                 return Ok(shown);
             }
-            request.check_consent(&plan)?;
-            self.record_pattern(&request).await?;
-            deploys.record_owners(content, &present.services).await?;
-            self.accept(&request, &plan).await?;
-            deploys.apply_logins(content).await?;
+            let planned = request.admit(planned)?;
+            let Planned { content, plan, .. } = &*planned;
+            self.record_pattern(name, &request).await?;
+            deploys.record_owners(&planned, &present.services).await?;
+            self.accept(&request, &planned).await?;
+            deploys
+                .apply_logins(&content.stack, &planned.logins)
+                .await?;
             let verdict = &mut request.verdict;
             // A CI job that deploys every hour must not push all other deploys out of the history.
             let (history, _) = deploys.history(name)?;
-            if is_settled
+            if planned.is_settled
                 && history.deploys.last().is_some_and(|newest| newest.ran)
                 && present.command == Some(content.options.command)
                 && !deploys.has_new_templates(content).await
                 && let Some(failing_urls) = deploys.check_unchanged(content).await?
             {
+                deploys.prepare_storage(name, &planned.storage).await?;
                 deploys.adopt_inputs(name, verdict, adopts_commit).await?;
                 shown.failing_urls = failing_urls;
-                shown
-                    .problems
-                    .extend(deploys.copy_unchanged(content).await?);
-                return Ok(shown);
+                return Ok(shown.with_problems(deploys.copy_unchanged(content).await?));
             }
             verdict.accepts_failed_backup = request.accepted.contains(&ProblemCode::BackupFailed);
             verdict.start_at(clock::unix_millis());
             if verdict.has_default_timeout {
                 verdict.deadline += plan.stop_seconds.map_or_default(Duration::from_secs);
             }
-            shown.number = Some(deploys.enqueue(content, &plan, request.by, verdict).await?);
+            shown.number = Some(deploys.enqueue(&planned, request.by, verdict).await?);
             Ok(shown)
         })
     }
 
+    /// Adds the problems that depend on the request, and those of the cluster.
     async fn check(
         &self,
         request: &DeployRequest,
         present: &PresentStack,
-        plan: &mut StackPlan,
+        planned: &mut Planned,
     ) -> Result<(), DeployError> {
-        let Content { stack, options } = &request.content;
-        let project = request.source.project();
+        let Content { stack, options } = &planned.content;
         match request.source {
-            Source::Rollback(number) => plan.back_to = Some(number),
-            _ => options
-                .command
-                .check(&stack.name, present.command, request.converts, plan),
-        }
-        if project.is_some() || matches!(request.source, Source::File) {
-            let orphans = project.map(|project| &project.orphans);
-            let orphans = orphan_problems(stack, orphans, &present.services, plan);
-            plan.problems.extend(orphans);
-            let volumes = self.deploys.store.state().get(VOLUMES)?;
-            // `swarmer up` compares the named volumes itself, and a pinned volume has data of its own.
-            let replaced = replaced_data(stack, &present.services, plan, |old, new| {
-                project.is_some() && old.is_volume() && new.is_volume()
-                    || volumes.volumes.contains_key(new.source())
-            });
-            plan.problems.extend(replaced);
-        }
-        if matches!(request.source, Source::File) {
-            plan.problems
-                .extend(added_writers(stack, &present.services));
+            Source::Rollback(number) => planned.plan.back_to = Some(number),
+            _ => options.command.check(
+                &stack.name,
+                present.command,
+                request.converts,
+                &mut planned.plan,
+            ),
         }
         let missing = safeguards::missing_volumes(self, stack, &present.services).await?;
-        plan.problems.extend(missing);
-        if let Some(pattern) = claimed_by(&self.deploys.store.state(), &stack.name)
-            && request.pattern.is_none()
-        {
-            plan.problems.push(StackProblem::warning(ProblemCode::StackIsPreview, format!("{} is a preview: the tokens for {pattern} can read its variables and delete its data", stack.name)));
+        let pattern = claimed_by(&self.deploys.store.state(), &stack.name)
+            .filter(|_| request.pattern.is_none());
+        let preview = pattern.map(|pattern| {
+            let what = format!("{} is a preview: the tokens for {pattern} can read its variables and delete its data", stack.name);
+            StackProblem::warning(ProblemCode::StackIsPreview, what)
+        });
+        planned.add(missing.into_iter().chain(preview));
+        let proxy = request
+            .source
+            .project()
+            .and_then(|project| project.proxy.as_ref());
+        safeguards::check(self, planned, proxy).await?;
+        if planned.plan.back_to.is_some() {
+            planned.add(self.deploys.reverted_values(&planned.content.stack).await?);
+            planned.add(self.deploys.check_rollback(planned).await?);
         }
-        let proxy = project.and_then(|project| project.proxy.as_ref());
-        safeguards::check(self, &request.content, plan, proxy).await
+        Ok(())
     }
 
     /// Marks the plan's risks, and gives it its ID. A dry run lacks the client's risks, so the ID leaves them out.
     fn review_risks(
         &self,
         request: &DeployRequest,
-        plan: &mut StackPlan,
+        planned: &mut Planned,
     ) -> Result<(), DeployError> {
-        let name = &request.content.stack.name;
+        let name = &planned.content.stack.name;
         let record = self.deploys.store.state().get(PROJECTS.named(name))?;
         let (history, _) = self.deploys.history(name)?;
         let is_release = matches!(request.source, Source::File | Source::Project(_));
-        plan.mark_risks(is_release, &record.accepted_risks);
-        plan.identify(history.deploys.last().map(|deploy| deploy.number));
+        planned.plan.mark_risks(is_release, &record.accepted_risks);
+        planned
+            .plan
+            .identify(history.deploys.last().map(|deploy| deploy.number));
         if let Some(project) = request.source.project() {
-            plan.problems.extend(project.risks.iter().cloned());
-            plan.mark_risks(is_release, &record.accepted_risks);
+            planned.add(project.risks.iter().cloned());
+            planned.plan.mark_risks(is_release, &record.accepted_risks);
         }
         Ok(())
     }
 
     /// Records whose preview a new stack is, or whose variables it inherits.
-    async fn record_pattern(&self, request: &DeployRequest) -> Result<(), DeployError> {
+    async fn record_pattern(&self, name: &str, request: &DeployRequest) -> Result<(), DeployError> {
         let store = &self.deploys.store;
-        let name = &request.content.stack.name;
         if let Some(pattern) = &request.pattern {
             return previews::claim(store, pattern, name).await;
         }
@@ -255,8 +240,12 @@ impl Server<'_> {
     }
 
     /// Makes the changes that accompany a deploy.
-    async fn accept(&self, request: &DeployRequest, plan: &StackPlan) -> Result<(), DeployError> {
-        let content = &request.content;
+    async fn accept(
+        &self,
+        request: &DeployRequest,
+        planned: &Admitted<Planned>,
+    ) -> Result<(), DeployError> {
+        let Planned { content, plan, .. } = &**planned;
         let project = request.source.project();
         let store = &self.deploys.store;
         let record = store.state().get(PROJECTS.named(&content.stack.name))?;

@@ -24,6 +24,7 @@ use swarmer_runtime::task::clock;
 
 use super::{Content, DeployError, Deploys};
 use crate::docker::Filter;
+use crate::registry::Images;
 
 /// The result of a copy that runs in the background.
 pub type CopyResult = Shared<BoxFuture<'static, Result<(), String>>>;
@@ -76,7 +77,8 @@ impl Copying {
 
 impl Deploys {
     /// Only a server with a registry copies images.
-    pub fn copy_images_with(&self, start: StartCopy) {
+    pub fn use_registry(&self, images: Images, start: StartCopy) {
+        let _ = self.images.set(images);
         let _ = self.start_copy.set(start);
     }
 

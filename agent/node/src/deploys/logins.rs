@@ -7,8 +7,10 @@ use swarmer_core::config::Secret;
 use swarmer_plan::deploys::logins::{
     Access, LOGINS, Logins, Offer, Refresh, SealedLogins, repository_of,
 };
+use swarmer_plan::deploys::options::StackOptions;
 use swarmer_plan::deploys::project::Command;
 use swarmer_plan::deploys::{Deploy, Progress};
+use swarmer_plan::policy::Admission;
 use swarmer_plan::problem_code::ProblemCode;
 use swarmer_plan::spec::stack::Stack;
 use swarmer_plan::spec::{Service, Spec};
@@ -16,8 +18,19 @@ use swarmer_plan::stacks::observation::Observation;
 use swarmer_plan::stacks::stack_changes::{StackPlan, StackProblem};
 
 use super::{Content, DeployError, Deploys};
-use crate::docker::logins::registry_host;
-use crate::docker::{StackOptions, retry_if_outdated};
+use crate::docker::logins::{LoginPlan, registry_host};
+use crate::docker::retry_if_outdated;
+
+/// What a deploy does with the stack's logins.
+#[derive(Default)]
+pub(super) struct LoginReview {
+    pub(super) plan: LoginPlan,
+    /// See [`StackPlan::want_login`].
+    pub(super) want_login: BTreeSet<String>,
+    /// See [`StackPlan::new_logins`].
+    pub(super) new_logins: BTreeSet<String>,
+    pub(super) warnings: Vec<StackProblem>,
+}
 
 impl Deploys {
     /// The login for the runs of a scheduled job.
@@ -65,13 +78,16 @@ impl Deploys {
         stack: &Stack,
         options: &mut StackOptions,
         present: &Observation,
-        plan: &mut StackPlan,
-    ) -> Result<(), DeployError> {
+        plan: &StackPlan,
+        admission: &Admission,
+    ) -> Result<LoginReview, DeployError> {
+        let mut review = LoginReview::default();
         let (mut logins, after) = self.logins(&stack.name).await?;
         let mut users: BTreeMap<String, Vec<&Spec>> = BTreeMap::new();
         for spec in stack.services.values() {
             users.entry(repository_of(spec)).or_default().push(spec);
-            plan.want_login
+            review
+                .want_login
                 .extend(logins.get(spec).map(|_| registry_host(spec)));
         }
         let answers = users
@@ -87,12 +103,12 @@ impl Deploys {
             let host = registry_host(first);
             let stored = logins.get(first);
             if access != Access::Granted {
-                let is_users = !options.context.inherited_logins.contains(&offered);
+                let is_users = !options.request.inherited_logins.contains(&offered);
                 let warning = stored
                     .filter(|_| is_users)
                     .map(|_| not_accepted(&host, access));
-                let warning = warning.filter(|warning| !plan.problems.contains(warning));
-                plan.problems.extend(warning);
+                let warning = warning.filter(|warning| !review.warnings.contains(warning));
+                review.warnings.extend(warning);
                 options
                     .withheld_logins
                     .extend(specs.iter().map(|spec| name(spec)));
@@ -101,7 +117,7 @@ impl Deploys {
             if stored != Some(offered.expose()) {
                 let same = deployed().filter(|spec| repository_of(spec) == *repository);
                 let same: Vec<String> = same.map(name).collect();
-                plan.new_logins.extend(same.first().map(|_| host.clone()));
+                review.new_logins.extend(same.first().map(|_| host.clone()));
                 logins.outdated.extend(same);
                 logins.by_repository.insert(repository.clone(), offered);
             }
@@ -114,10 +130,13 @@ impl Deploys {
         logins
             .by_repository
             .retain(|repository, _| used.contains(repository));
-        options.context.login_plan.refreshed = plan_refreshes(&mut logins, options, present, plan);
-        options.context.login_plan.logins = logins;
-        options.context.login_plan.after = after;
-        Ok(())
+        review.plan = LoginPlan {
+            logins,
+            after,
+            refreshed: Vec::new(),
+        };
+        review.plan_refreshes(options, present, plan, admission);
+        Ok(review)
     }
 
     /// Returns the login that the deploy offers for the repository of these services, and whether it is accepted.
@@ -137,10 +156,10 @@ impl Deploys {
         let is_looked_up = options.command != Command::Up
             || specs
                 .iter()
-                .any(|spec| options.context.pull.contains(&name(spec)));
+                .any(|spec| options.request.pull.contains(&name(spec)));
         let ask = |login| Box::pin(self.engine.access_soon(first.image(), login));
         let mut offer = Offer::of(offered, logins.get(first), has_new_image, is_looked_up);
-        if options.context.inherited_logins.contains(&offered.into()) {
+        if options.request.inherited_logins.contains(&offered.into()) {
             offer = offer.when_inherited(specs.iter().all(|spec| {
                 let deployed = present.service(&name(spec));
                 deployed.is_some_and(|service| repository_of(service.spec()) == repository_of(spec))
@@ -161,9 +180,11 @@ impl Deploys {
 
     /// Carries out what [`Self::review_logins`] has decided. This is no deploy, because a pipeline that gets a new
     /// login for each of its runs would push all other deploys out of the history.
-    pub async fn apply_logins(&self, content: &Content) -> Result<(), DeployError> {
-        let stack = &content.stack;
-        let planned = &content.options.context.login_plan;
+    pub async fn apply_logins(
+        &self,
+        stack: &Stack,
+        planned: &LoginPlan,
+    ) -> Result<(), DeployError> {
         let mut logins = planned.logins.clone();
         for service in &planned.refreshed {
             let refresh = || Box::pin(self.engine.refresh_login(service, &planned.logins));
@@ -223,46 +244,6 @@ fn add_deploy(logins: &mut Logins, deploy: &Deploy, Content { stack, options }: 
     }
 }
 
-/// Returns the outdated services that get their login before the deploy, and warns of those that cannot get it.
-fn plan_refreshes(
-    logins: &mut Logins,
-    options: &mut StackOptions,
-    present: &Observation,
-    plan: &mut StackPlan,
-) -> Vec<String> {
-    let outdated = std::mem::take(&mut logins.outdated);
-    let mut refreshed = Vec::new();
-    for service in &present.services {
-        let name = name(service.spec());
-        let refresh = Refresh::of(service, &present.tasks);
-        if refresh == Refresh::Needless {
-            continue;
-        }
-        let mut planned = plan.services.iter();
-        let is_replaced = options.retries.contains_key(&name)
-            || planned.any(|service| service.name == name && service.replaces_tasks());
-        // A change of the replica count or of a label must not become a restart.
-        if !is_replaced && refresh == Refresh::WouldRestart {
-            options.withheld_logins.insert(name.clone());
-        }
-        if !outdated.contains(&name) {
-            continue;
-        }
-        logins.outdated.insert(name.clone());
-        match refresh {
-            _ if is_replaced || options.by_deployer && !options.context.admission.may_change(&name) => {}
-            Refresh::WouldRestart => plan.problems.push(StackProblem::warning(
-                ProblemCode::LoginNotApplied,
-                format!(
-                    "{name} keeps its earlier registry login, because Docker would restart it for the new one: run `swarmer restart {name}`, and deploy again"
-                ),
-            )),
-            _ => refreshed.push(name),
-        }
-    }
-    refreshed
-}
-
 fn not_accepted(host: &str, access: Access) -> StackProblem {
     let why = match access {
         Access::Refused => {
@@ -274,4 +255,48 @@ fn not_accepted(host: &str, access: Access) -> StackProblem {
         ProblemCode::LoginNotAccepted,
         format!("your login does not replace the stack's login for {host}, because {why}"),
     )
+}
+
+impl LoginReview {
+    /// Lists the outdated services that get their login before the deploy, and warns of those that cannot get it.
+    fn plan_refreshes(
+        &mut self,
+        options: &mut StackOptions,
+        present: &Observation,
+        plan: &StackPlan,
+        admission: &Admission,
+    ) {
+        let LoginPlan {
+            logins, refreshed, ..
+        } = &mut self.plan;
+        let outdated = std::mem::take(&mut logins.outdated);
+        for service in &present.services {
+            let name = name(service.spec());
+            let refresh = Refresh::of(service, &present.tasks);
+            if refresh == Refresh::Needless {
+                continue;
+            }
+            let mut planned = plan.services.iter();
+            let is_replaced = options.retries.contains_key(&name)
+                || planned.any(|service| service.name == name && service.replaces_tasks());
+            // A change of the replica count or of a label must not become a restart.
+            if !is_replaced && refresh == Refresh::WouldRestart {
+                options.withheld_logins.insert(name.clone());
+            }
+            if !outdated.contains(&name) {
+                continue;
+            }
+            logins.outdated.insert(name.clone());
+            match refresh {
+            _ if is_replaced || options.by_deployer && !admission.may_change(&name) => {}
+            Refresh::WouldRestart => self.warnings.push(StackProblem::warning(
+                ProblemCode::LoginNotApplied,
+                format!(
+                    "{name} keeps its earlier registry login, because Docker would restart it for the new one: run `swarmer restart {name}`, and deploy again"
+                ),
+            )),
+            _ => refreshed.push(name),
+        }
+        }
+    }
 }

@@ -3,20 +3,20 @@
 //! Invariants: before anything is written to the Swarm, two servers have the deploy's content on their disks; and
 //! before each service is written or removed, this server is still the executor of the newest deploy (D1).
 
-mod additions;
 pub mod admission;
+mod adoption;
 mod backups;
 mod commands;
 mod confirmation;
 mod content;
-mod data;
+
 mod executor;
 mod health_output;
 mod image_copies;
 mod job_images;
 mod known_secrets;
 mod logins;
-mod one_off;
+mod operations;
 mod overlay;
 mod planning;
 mod policy;
@@ -28,6 +28,7 @@ mod rollout;
 mod running;
 mod safeguards;
 mod sites;
+mod storage;
 mod supervisor;
 mod templates;
 mod undeployed;
@@ -40,9 +41,11 @@ use std::sync::{Arc, OnceLock};
 
 use futures_util::future::BoxFuture;
 
+pub(crate) use adoption::AdoptionLoop;
 pub use content::{Content, ContentError};
 pub use executor::run;
 pub use image_copies::{CopyResult, StartCopy};
+pub use planning::Planned;
 pub use policy::protected_images;
 pub use projects::PresentStack;
 pub(crate) use projects::other_declarer;
@@ -56,14 +59,15 @@ use swarmer_core::state::RecordError;
 use swarmer_plan::audit::deploy_author;
 use swarmer_plan::deploys::verdict::{VERDICTS, Verdict, Verdicts, verdict_of};
 use swarmer_plan::deploys::{DEPLOYS, Deploy, History, Progress, changed, histories};
-use swarmer_plan::risks::NotAccepted;
+use swarmer_plan::risks::{Admitted, NotAccepted, NotAdmitted};
 use swarmer_plan::spec::environment::TemplateAuthor;
 use swarmer_plan::stacks::rollback::jobs;
-use swarmer_plan::stacks::stack_changes::StackPlan;
 use swarmer_runtime::task::clock;
 
 use crate::docker::{EngineError, LocalEngine};
+use crate::registry::Images;
 use crate::swarm::copies::StoredCopies;
+use crate::volumes::VolumeError;
 
 /// Fetches the content with this digest and size from a server.
 pub type Fetch =
@@ -83,6 +87,8 @@ pub enum DeployError {
     Proxy(#[from] crate::proxy::ProxyError),
     #[error(transparent)]
     Risks(#[from] NotAccepted),
+    #[error(transparent)]
+    Volume(#[from] VolumeError),
     #[error("the stack has changed since the plan was confirmed")]
     PlanChanged,
     #[error("{0}")]
@@ -108,6 +114,21 @@ pub enum DeployError {
     Overtaken,
     #[error("a deployer token may not do this:\n  {}", .0.join("\n  "))]
     Refused(Vec<String>),
+    /// A deployer is refused, and has sent no login for these registries, which require one.
+    #[error("{refusal}")]
+    LoginNeeded {
+        refusal: Box<Self>,
+        hosts: BTreeSet<String>,
+    },
+}
+
+impl From<NotAdmitted> for DeployError {
+    fn from(error: NotAdmitted) -> Self {
+        match error {
+            NotAdmitted::Fails(why) => Self::Invalid(why),
+            NotAdmitted::Risks(risks) => risks.into(),
+        }
+    }
 }
 
 fn describe_other_variables(stack: &str, has_used_none: bool) -> String {
@@ -128,7 +149,9 @@ impl DeployError {
         match self {
             Self::Engine(error) => error.redacted(),
             Self::Invalid(_) => "the deploy is invalid".to_owned(),
-            Self::Refused(_) => "a deployer token may not do this".to_owned(),
+            Self::Refused(_) | Self::LoginNeeded { .. } => {
+                "a deployer token may not do this".to_owned()
+            }
             error => error.to_string(),
         }
     }
@@ -136,7 +159,11 @@ impl DeployError {
     /// Whether the deploy has certainly not started, and clients do not repeat their request.
     fn is_refusal(&self) -> bool {
         match self {
-            Self::Store(_) | Self::Record(_) | Self::Content(_) | Self::Proxy(_) => false,
+            Self::Store(_)
+            | Self::Record(_)
+            | Self::Content(_)
+            | Self::Proxy(_)
+            | Self::Volume(_) => false,
             Self::Engine(error) => !error.may_pass(),
             _ => true,
         }
@@ -151,6 +178,8 @@ pub struct Deploys {
     stored: StoredCopies,
     fetch: Fetch,
     start_copy: OnceLock<StartCopy>,
+    /// Only a server with a registry has this.
+    images: OnceLock<Images>,
     known_secrets: known_secrets::KnownSecrets,
 }
 
@@ -169,6 +198,7 @@ impl Deploys {
             stored,
             fetch,
             start_copy: OnceLock::new(),
+            images: OnceLock::new(),
             known_secrets: known_secrets::KnownSecrets::default(),
         })
     }
@@ -186,11 +216,17 @@ impl Deploys {
     /// Accepts a deploy, and returns its number. `verdict` has its deadline and options.
     pub async fn enqueue(
         &self,
-        content: &Content,
-        plan: &StackPlan,
+        planned: &Admitted<Planned>,
         operator: Operator,
         verdict: &Verdict,
     ) -> Result<u64, DeployError> {
+        let Planned {
+            content,
+            plan,
+            storage,
+            ..
+        } = &**planned;
+        self.prepare_storage(&content.stack.name, storage).await?;
         let sealed = content.seal(&self.stored)?;
         let digest = self.stored.put(&sealed, None).map_err(ContentError::from)?;
         let written = plan.services.iter().filter(|service| service.is_written());
@@ -246,7 +282,7 @@ impl Deploys {
                 return Ok(());
             }
             self.check_variables(content, None)?;
-            let base = content.options.context.follows;
+            let base = content.options.request.follows;
             if base.is_some() && base != newest.map(|deploy| deploy.number) {
                 return Err(DeployError::Overtaken);
             }

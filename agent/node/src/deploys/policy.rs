@@ -1,6 +1,6 @@
 //! Applies the rules of [`swarmer_plan::policy`] to a deployer's requests, and keeps the ownership record.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use futures_util::future::{BoxFuture, join_all};
 use swarmer_cluster::peers::inventory;
@@ -14,73 +14,105 @@ use swarmer_plan::deploys::project::PROJECTS;
 use swarmer_plan::membership::returning::is_overdue;
 use swarmer_plan::operations::change_check::ServiceChange;
 use swarmer_plan::operations::maintainers::refusal_to_maintain;
+use swarmer_plan::policy::Admission;
 use swarmer_plan::policy::{Cluster, ImageCheck, Kind, OWNERS, Object, Owners, Policy, Resource};
 use swarmer_plan::problem_code::ProblemCode;
 use swarmer_plan::spec::Spec;
 use swarmer_plan::stacks::stack_changes::{StackPlan, StackProblem};
 use swarmer_plan::volumes::VOLUMES;
 
-use super::{Content, DeployError, Deploys};
+use super::{Content, DeployError, Deploys, Planned};
 use crate::docker::LocalEngine;
 use crate::docker::logins::registry_host;
 
 impl Deploys {
     /// Plans a deploy, and refuses what a deployer may not do. Every deploy and rollback is planned here.
-    pub fn checked_plan<'a>(
-        &'a self,
-        content: &'a mut Content,
-    ) -> BoxFuture<'a, Result<(StackPlan, bool), DeployError>> {
+    pub fn checked_plan(&self, content: Content) -> BoxFuture<'_, Result<Planned, DeployError>> {
         Box::pin(async move {
             if !content.options.by_deployer {
-                let (mut plan, is_settled) = self.plan(content).await?;
-                let owners = self.store.state().get(OWNERS)?;
-                plan.problems.extend(owners.conflicts(&content.stack));
-                return Ok((plan, is_settled));
+                return Box::pin(self.plan(content, BTreeSet::new(), Admission::default())).await;
             }
             let name = content.stack.name.clone();
             let mut cluster = survey(&self.store, &self.engine).await?;
             let (images, hosts): (Vec<_>, Vec<_>) = self
-                .unverified_images(&Policy::new(&name, &cluster), content)
+                .unverified_images(&Policy::new(&name, &cluster), &content)
                 .await
                 .into_iter()
                 .unzip();
             cluster.unverified_images = images.into_iter().collect();
-            content.options.context.login_plan.missing = hosts.into_iter().flatten().collect();
-            let policy = Policy::new(&name, &cluster);
-            let is_preview = PREVIEWS.named(&name).index(&self.store.state()) != 0;
-            if is_preview && cluster.grants_api_writes() {
-                let protected = policy.protected_in(&content.stack);
-                for (_, spec) in content
-                    .stack
-                    .services
-                    .iter_mut()
-                    .filter(|(service, _)| !protected.contains(*service))
-                {
-                    drop_raw_sockets(spec);
+            let hosts: BTreeSet<String> = hosts.into_iter().flatten().collect();
+            match self.plan_for_deployer(content, &cluster).await {
+                Err(refusal @ DeployError::Refused(_)) if !hosts.is_empty() => {
+                    Err(DeployError::LoginNeeded {
+                        refusal: Box::new(refusal),
+                        hosts,
+                    })
                 }
+                planned => planned,
             }
-            let checked = policy.check(&mut content.stack, &content.options.skipped);
-            content.options.context.admission = checked.map_err(DeployError::Refused)?;
-            let protected = policy.protected_services();
-            content.options.context.protected =
-                protected.map(|spec| spec.name().to_owned()).collect();
-            let (plan, is_settled) = self.plan(content).await?;
-            policy
-                .check_plan(&mut content.stack, &plan)
-                .map_err(DeployError::Refused)?;
-            let Content { stack, options } = content;
-            // A rollback stores no choices, and its templates were secured before they were rendered.
-            if let Some(settings) = options.settings.as_mut()
-                && options.context.back.is_none()
-            {
-                let record = self.store.state().get(PROJECTS.named(&name))?;
-                let checked =
-                    policy.check_choices(stack, &mut settings.choices, &record.settings.choices);
-                checked.map_err(DeployError::Refused)?;
-                self.secure_templates(stack, &policy, u64::MAX).await?;
-            }
-            Ok((plan, is_settled))
         })
+    }
+
+    async fn plan_for_deployer(
+        &self,
+        mut content: Content,
+        cluster: &Cluster,
+    ) -> Result<Planned, DeployError> {
+        let name = content.stack.name.clone();
+        let policy = Policy::new(&name, cluster);
+        let is_preview = PREVIEWS.named(&name).index(&self.store.state()) != 0;
+        if is_preview && cluster.grants_api_writes() {
+            let protected = policy.protected_in(&content.stack);
+            let services = content.stack.services.iter_mut();
+            for (_, spec) in services.filter(|(service, _)| !protected.contains(*service)) {
+                drop_raw_sockets(spec);
+            }
+        }
+        let mut asked = content.stack.clone();
+        let skipped = content.options.skipped.clone();
+        let admission = policy
+            .check(&mut content.stack, &skipped)
+            .map_err(DeployError::Refused)?;
+        let protected = policy
+            .protected_services()
+            .map(|spec| spec.name().to_owned());
+        let mut planned = Box::pin(self.plan(content, protected.collect(), admission)).await?;
+        let Content { stack, options } = &mut planned.content;
+        // The policy must also see the volumes that the plan has named.
+        for (service, spec) in &mut asked.services {
+            let planned = stack
+                .services
+                .get(service)
+                .into_iter()
+                .flat_map(|planned| planned.mounts());
+            let mut named: Vec<_> = planned.filter(|mount| mount.is_volume()).collect();
+            named.retain(|mount| spec.mounts().all(|own| own.source() != mount.source()));
+            if !named.is_empty() {
+                let all: Vec<_> = spec
+                    .mounts()
+                    .chain(named)
+                    .map(|mount| mount.0.clone())
+                    .collect();
+                spec["TaskTemplate"]["ContainerSpec"]["Mounts"] = all.into();
+            }
+        }
+        planned.admission = policy
+            .check(&mut asked, &skipped)
+            .map_err(DeployError::Refused)?;
+        policy
+            .check_plan(stack, &planned.plan)
+            .map_err(DeployError::Refused)?;
+        // A rollback stores no choices, and its templates were secured before they were rendered.
+        if options.request.back.is_none()
+            && let Some(settings) = options.settings.as_mut()
+        {
+            let record = self.store.state().get(PROJECTS.named(&name))?;
+            let checked =
+                policy.check_choices(stack, &mut settings.choices, &record.settings.choices);
+            checked.map_err(DeployError::Refused)?;
+            self.secure_templates(stack, &policy, u64::MAX).await?;
+        }
+        Ok(planned)
     }
 
     /// Why the stack's deployer may not start a run of this scheduled job.
@@ -117,16 +149,16 @@ impl Deploys {
     /// Records the names of a deploy that has passed [`Self::checked_plan`]. `present` has the stack's services.
     pub async fn record_owners(
         &self,
-        content: &Content,
+        planned: &Planned,
         present: &BTreeMap<String, Spec>,
     ) -> Result<(), DeployError> {
-        let Content { stack, options } = content;
+        let Content { stack, options } = &planned.content;
         let edit = |owners: &mut Owners| {
             if !options.by_deployer {
                 owners.add_operator_deploy(stack, present);
                 return Ok(());
             }
-            let added = owners.add_deployer_deploy(stack, present, &options.context.admission);
+            let added = owners.add_deployer_deploy(stack, present, &planned.admission);
             added.map_err(|why| DeployError::Refused(vec![why]))
         };
         self.store.update(OWNERS, edit).await.map(drop)
@@ -156,7 +188,7 @@ impl Deploys {
             let image = spec.image();
             let check = policy
                 .image_check(name, image)
-                .filter(|_| !options.context.unbuilt.contains(name));
+                .filter(|_| !options.request.unbuilt.contains(name));
             // The stack has run this image, and the deploy falls back to the stack's own copy.
             let check = check.filter(|_| kept.find(image).is_none());
             lookups.push(async move {
@@ -178,24 +210,20 @@ impl Deploys {
 }
 
 /// Turns a refusal into a plan that asks the deployer for its registry logins, if it may be due to a missing one.
-pub(super) fn ask_for_logins(
-    error: DeployError,
-    content: &Content,
-) -> Result<StackPlan, DeployError> {
-    let hosts = &content.options.context.login_plan.missing;
-    match error {
-        DeployError::Refused(_) if !hosts.is_empty() => Ok(StackPlan {
-            problems: vec![StackProblem::failure(
-                ProblemCode::LoginNeeded,
-                error.to_string(),
-            )],
-            want_login: hosts.clone(),
-            verifies: true,
-            checks_urls: true,
-            ..StackPlan::default()
-        }),
-        error => Err(error),
-    }
+pub(super) fn ask_for_logins(error: DeployError) -> Result<StackPlan, DeployError> {
+    let DeployError::LoginNeeded { refusal, hosts } = error else {
+        return Err(error);
+    };
+    Ok(StackPlan {
+        problems: vec![StackProblem::failure(
+            ProblemCode::LoginNeeded,
+            refusal.to_string(),
+        )],
+        want_login: hosts,
+        verifies: true,
+        checks_urls: true,
+        ..StackPlan::default()
+    })
 }
 
 /// The services whose images the stack's deployer may not replace, each with each name of its image.

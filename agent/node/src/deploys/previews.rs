@@ -136,6 +136,7 @@ impl Deploys {
                 "{stack} was deployed again during its removal"
             )));
         }
+        self.forget_storage(stack).await?;
         self.forget_project(stack).await?;
         self.store
             .write(VARIABLES.named(stack).put(None, None)?)

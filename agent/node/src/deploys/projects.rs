@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 
 use swarmer_core::model::UnixMillis;
 use swarmer_core::state::State;
-use swarmer_plan::deploys::inputs::ProjectInputs;
+use swarmer_plan::access::previews::PREVIEWS;
+use swarmer_plan::deploys::inputs::{Checkout, ProjectInputs};
 use swarmer_plan::deploys::project::{Command, PROJECTS, ProjectRecord, own_volumes};
 use swarmer_plan::deploys::verdict::{Verdict, verdict_of};
 use swarmer_plan::deploys::{Deploy, Progress};
@@ -13,6 +14,7 @@ use swarmer_plan::spec::{Service, Spec};
 use swarmer_plan::stacks::observation::Observation;
 use swarmer_plan::stacks::rollback::volumes;
 use swarmer_plan::stacks::stack_changes::StackPlan;
+use swarmer_plan::storage::STORAGE;
 use swarmer_plan::volumes::{RESTORES, VOLUMES, undone_jobs};
 use swarmer_runtime::task::clock;
 
@@ -94,7 +96,7 @@ impl Deploys {
             }
             add_volumes(record, &stack.name, &stack.services);
             if let Some(settings) = options.settings.as_ref()
-                && options.context.back.is_none()
+                && options.request.back.is_none()
             {
                 record.settings.clone_from(settings);
             }
@@ -136,6 +138,25 @@ impl Deploys {
             inputs.overridden = Some(names.chain(deployed.other_variables.into_keys()).collect());
         }
         Ok(inputs)
+    }
+
+    /// For a new stack: the existing ones that were deployed from the same directory of the same repository.
+    pub fn predecessors(&self, stack: &str, checkout: &Checkout) -> Vec<String> {
+        let mut histories = self.histories();
+        if histories.contains_key(stack) {
+            return Vec::new();
+        }
+        let state = self.store.state();
+        histories.retain(|other, history| {
+            let deployed = history
+                .ran_before(u64::MAX)
+                .and_then(|deploy| verdict_of(&state, deploy)?.inputs?.git);
+            PREVIEWS.named(other).index(&state) == 0
+                && deployed.is_some_and(|deployed| {
+                    deployed.path == checkout.path && deployed.is_same_repository(checkout)
+                })
+        });
+        histories.into_keys().collect()
     }
 
     /// Records a `swarmer up` that has changed nothing in the newest deploy: its inputs if an older version has
@@ -214,6 +235,12 @@ impl Deploys {
     pub(super) async fn forget_project(&self, stack: &str) -> Result<(), DeployError> {
         self.change_owners(|owners| owners.forget_stack(stack))
             .await?;
+        let (storage, index) = STORAGE.named(stack).read(&self.store.state())?;
+        if storage.is_some_and(|storage| storage.services.is_empty()) {
+            self.store
+                .compare_and_set(STORAGE.named(stack).put(None, Some(index))?)
+                .await?;
+        }
         let record = PROJECTS.named(stack);
         let (found, index) = record.read(&self.store.state())?;
         if found.is_some_and(|found| found.volumes.is_empty()) {

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use swarmer_compose::variable_changes::{Applied, Change, differing_keys, users_of};
 use swarmer_plan::deploys::Progress;
 use swarmer_plan::deploys::finished::is_finished;
+use swarmer_plan::deploys::options::{RequestOptions, StackOptions};
 use swarmer_plan::deploys::project::{Command, PROJECTS};
 use swarmer_plan::deploys::restarts::front_servers;
 use swarmer_plan::deploys::variables::{StoredVariables, VariableDeploy};
@@ -19,7 +20,6 @@ use swarmer_plan::stacks::stack_changes::StackProblem;
 use super::running::RunningStack;
 use super::templates::needs_up;
 use super::{Content, DeployError, Deploys};
-use crate::docker::{DeployContext, StackOptions};
 
 /// What a change of the variables means for a stack.
 pub(super) enum Redeploy {
@@ -177,11 +177,11 @@ impl Deploys {
         let earlier = running.newest_options;
         let project = self.store.state().get(PROJECTS.named(name))?;
         let options = StackOptions {
-            context: DeployContext {
+            request: RequestOptions {
                 inherited_logins: earlier.logins.values().cloned().collect(),
                 variables: stored.revision,
                 follows: Some(running.newest.number),
-                ..DeployContext::default()
+                ..RequestOptions::default()
             },
             logins: earlier.logins,
             command: Command::Up,

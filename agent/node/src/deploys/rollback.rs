@@ -6,21 +6,22 @@ use std::time::Duration;
 use futures_util::future::BoxFuture;
 use swarmer_compose::variable_changes::{reverted_credentials, rollback_problems};
 use swarmer_core::model::duration;
+use swarmer_plan::deploys::options::{RequestOptions, RollbackOptions, StackOptions};
 use swarmer_plan::deploys::project::{Command, PROJECTS};
 use swarmer_plan::deploys::releases::Releases;
 use swarmer_plan::deploys::undo::{self, Undo};
 use swarmer_plan::deploys::verdict::{Verdict, Verdicts, rollback_timeout, verdict_of};
 use swarmer_plan::deploys::{Deploy, History, Progress};
 use swarmer_plan::problem_code::ProblemCode;
+use swarmer_plan::risks::Accepted;
 use swarmer_plan::spec::environment::Variables;
 use swarmer_plan::spec::stack::Stack;
-use swarmer_plan::stacks::rollback::{abandoned_data, is_same_version, jobs};
+use swarmer_plan::stacks::rollback::{is_same_version, jobs};
 use swarmer_plan::stacks::stack_changes::{Act, ServiceChanges, StackPlan, StackProblem};
 use swarmer_runtime::task::clock;
 
 use super::templates::render_earlier;
-use super::{Content, DeployError, Deploys};
-use crate::docker::{DeployContext, RollbackOptions, StackOptions};
+use super::{Content, DeployError, Deploys, Planned};
 
 impl Deploys {
     /// Starts the automatic rollback of a failed deploy, or records why there is none.
@@ -40,6 +41,7 @@ impl Deploys {
             Ok(Some(why)) => why,
             Err(DeployError::Refused(reasons)) => reasons.join("; "),
             Err(DeployError::Invalid(why)) => why,
+            Err(error @ DeployError::LoginNeeded { .. }) => error.to_string(),
             Err(error @ DeployError::Store(_)) => return Err(error),
             Err(error) if is_late => format!("the rollback could not be started: {error}"),
             Err(error) => return self.hand_over(stack, failed, &error).await,
@@ -71,7 +73,7 @@ impl Deploys {
             };
             if let Some(variables) = &verdict.variables {
                 let revisions = variables.undone_on_failure.clone();
-                return self.undo_variables(stack, failed, revisions, own).await;
+                return Box::pin(self.undo_variables(stack, failed, revisions, own)).await;
             }
             let (history, _) = self.history(stack)?;
             let verdicts = Verdicts::read(&self.store.state(), &history);
@@ -86,7 +88,7 @@ impl Deploys {
             };
             let (mut content, _) = self.earlier(stack, Some(target), false, false).await?;
             let newer = deployed.options.logins;
-            (content.options.context.inherited_logins).extend(newer.values().cloned());
+            (content.options.request.inherited_logins).extend(newer.values().cloned());
             content.options.logins.extend(newer);
             let mut kept = None;
             if verdict.compatible_migrations
@@ -95,19 +97,20 @@ impl Deploys {
                 kept = Some(undo::keep_databases(&mut content.stack, running.stack));
             }
             content.options.unwanted = &created - &kept.clone().unwrap_or_default();
-            content.options.context.back = Some(RollbackOptions { rescaled });
+            content.options.request.back = Some(RollbackOptions { rescaled });
             content.options.by_deployer = deployed.options.by_deployer;
-            let (mut plan, _) = self.checked_plan(&mut content).await?;
-            plan.back_to = Some(target);
-            self.add_rollback_risks(&content.stack, &mut plan).await?;
-            plan.mark_risks(false, &BTreeSet::new());
-            if let Some(why) = undo::objection(&plan, target, kept.as_ref()) {
+            let mut planned = self.checked_plan(content).await?;
+            planned.plan.back_to = Some(target);
+            planned.add(self.reverted_values(&planned.content.stack).await?);
+            planned.plan.mark_risks(false, &BTreeSet::new());
+            if let Some(why) = undo::objection(&planned.plan, target, kept.as_ref()) {
                 return Ok(Some(why));
             }
+            let planned = Accepted::default().admit(planned)?;
             let present = self.present(stack).await?;
-            self.record_owners(&content, &present.services).await?;
-            self.enqueue(&content, &plan, failed.operator, &own).await?;
-            if let Some(settings) = &content.options.settings {
+            self.record_owners(&planned, &present.services).await?;
+            self.enqueue(&planned, failed.operator, &own).await?;
+            if let Some(settings) = &planned.content.options.settings {
                 self.change_project(stack, |record| record.settings.roll_back(settings))
                     .await?;
             }
@@ -160,12 +163,11 @@ impl Deploys {
         Some(newest.number)
     }
 
-    /// Adds to the plan the older data and the replaced values to which a rollback returns.
-    async fn add_rollback_risks(
+    /// The risks of the replaced values to which a rollback returns.
+    pub(super) async fn reverted_values(
         &self,
         target: &Stack,
-        plan: &mut StackPlan,
-    ) -> Result<(), DeployError> {
+    ) -> Result<Vec<StackProblem>, DeployError> {
         let (history, _) = self.history(&target.name)?;
         let mut newest = Stack::default();
         // A recovery may have lost the newest definition, and must not prevent a rollback.
@@ -175,30 +177,28 @@ impl Deploys {
             newest = content.into_whole().stack;
         }
         let stored = self.variables(&target.name, None)?.values;
-        if !stored.is_empty() {
-            plan.problems
-                .extend(rollback_problems(target, &newest, &stored));
-        }
-        plan.problems
-            .extend(reverted_credentials(target, &newest, &stored));
-        let mut present = self.present(&target.name).await?.services;
-        if present.is_empty() {
-            present = newest.services;
-        }
-        plan.problems.extend(abandoned_data(target, &present));
-        Ok(())
+        let of_variables =
+            (!stored.is_empty()).then(|| rollback_problems(target, &newest, &stored));
+        Ok(of_variables
+            .into_iter()
+            .flatten()
+            .chain(reverted_credentials(target, &newest, &stored))
+            .collect())
     }
 
-    /// Adds the risks, warns that a rollback undoes no variables, and refuses one that changes no service,
-    /// unless it ends a deploy or its target runs already. `is_settled`: the plan changes nothing, and all services run.
+    /// Warns that a rollback undoes no variables, and refuses one that changes no service, unless it ends a deploy or
+    /// its target runs already.
     pub(super) async fn check_rollback(
         &self,
-        content: &Content,
-        plan: &mut StackPlan,
-        is_settled: bool,
-    ) -> Result<(), DeployError> {
+        planned: &Planned,
+    ) -> Result<Option<StackProblem>, DeployError> {
+        let Planned {
+            content,
+            plan,
+            is_settled,
+            ..
+        } = planned;
         let name = &content.stack.name;
-        self.add_rollback_risks(&content.stack, plan).await?;
         let undone = self.last_change_of_variables(name).await;
         let advice =
             undone.map(|number| DeployError::OnlyVariables(name.clone(), number).to_string());
@@ -214,38 +214,39 @@ impl Deploys {
         let unfinished = newest.filter(|newest| {
             verdict_of(&self.store.state(), newest).is_some_and(|verdict| verdict.outcome.is_none())
         });
-        if changes_nothing
-            && !cancels_deploy
-            && (!is_settled || self.check_unchanged(content).await?.is_none())
-        {
-            let advice = advice.unwrap_or_else(|| match unfinished {
-                Some(deploy) => format!(
-                    "deploy {} has written the same version, and is still in progress",
-                    deploy.number
-                ),
-                None => format!("run `swarmer ps {name}` to see what fails"),
-            });
-            let what = format!(
-                "this rollback would change no service, and {name} is not healthy; {advice}"
-            );
-            plan.problems.push(StackProblem::failure(
-                ProblemCode::RollbackChangesNothing,
-                what,
-            ));
-        } else if changes_nothing && newest.is_some_and(|newest| is_other_release(newest, plan)) {
-            let advice = advice.unwrap_or_else(|| {
-                format!("choose another deploy from `swarmer stack history {name}`")
-            });
-            let what = format!("this rollback would change no service; {advice}");
-            plan.problems.push(StackProblem::failure(
-                ProblemCode::RollbackChangesNothing,
-                what,
-            ));
-        } else {
-            plan.problems
-                .extend(advice.map(|what| StackProblem::warning(ProblemCode::VariablesKept, what)));
-        }
-        Ok(())
+        Ok(
+            if changes_nothing
+                && !cancels_deploy
+                && (!is_settled || self.check_unchanged(content).await?.is_none())
+            {
+                let advice = advice.unwrap_or_else(|| match unfinished {
+                    Some(deploy) => format!(
+                        "deploy {} has written the same version, and is still in progress",
+                        deploy.number
+                    ),
+                    None => format!("run `swarmer ps {name}` to see what fails"),
+                });
+                let what = format!(
+                    "this rollback would change no service, and {name} is not healthy; {advice}"
+                );
+                Some(StackProblem::failure(
+                    ProblemCode::RollbackChangesNothing,
+                    what,
+                ))
+            } else if changes_nothing && newest.is_some_and(|newest| is_other_release(newest, plan))
+            {
+                let advice = advice.unwrap_or_else(|| {
+                    format!("choose another deploy from `swarmer stack history {name}`")
+                });
+                let what = format!("this rollback would change no service; {advice}");
+                Some(StackProblem::failure(
+                    ProblemCode::RollbackChangesNothing,
+                    what,
+                ))
+            } else {
+                advice.map(|what| StackProblem::warning(ProblemCode::VariablesKept, what))
+            },
+        )
     }
 
     /// The content of a rollback, and the number of its target. The default is the last deploy that succeeded.
@@ -276,11 +277,11 @@ impl Deploys {
         let mut unwanted = undo::added_since(&history, found.number);
         unwanted.retain(|name| !content.stack.services.contains_key(name));
         content.options = StackOptions {
-            context: DeployContext {
+            request: RequestOptions {
                 inherited_logins: content.options.logins.values().cloned().collect(),
                 back: Some(RollbackOptions::default()),
                 variables: stored.revision,
-                ..DeployContext::default()
+                ..RequestOptions::default()
             },
             logins: content.options.logins,
             command: content.options.command,

@@ -19,6 +19,7 @@ use swarmer_runtime::task::clock;
 
 use super::image_copies::Copying;
 use super::{Content, DeployError, Deploys};
+use crate::docker::WriteState;
 use crate::docker::{EngineError, MayContinue};
 
 /// While a short deploy has services left to write, each pause delays the release.
@@ -35,6 +36,7 @@ pub(super) struct Execution {
     /// Identifies the deploy.
     digest: String,
     content: Content,
+    writes: WriteState,
     rollout: Rollout,
     copying: Copying,
     begun: Instant,
@@ -103,9 +105,11 @@ impl Deploys {
     /// Begins to follow a deploy, of which another executor may have written a part.
     async fn resume(&self, deploy: &Deploy, verdict: &Verdict) -> Result<Execution, DeployError> {
         let mut content = self.content(deploy).await?;
-        content.options.context.may_continue =
-            Some(self.is_still_mine(&content.stack.name, deploy.number));
-        content.options.context.overlay = super::overlay::defaults(&self.store, self.node).await?;
+        let writes = WriteState {
+            may_continue: Some(self.is_still_mine(&content.stack.name, deploy.number)),
+            overlay: super::overlay::defaults(&self.store, self.node).await?,
+            ..WriteState::default()
+        };
         let mut goal = Goal::of(&content.stack, &content.options.skipped);
         goal.updated = deploy
             .changes
@@ -146,6 +150,7 @@ impl Deploys {
             digest: deploy.content.clone(),
             copying: self.start_copies(deploy, verdict, &content).await?,
             content,
+            writes,
             rollout,
             begun: clock::now(),
             deadline: verdict.deadline,
@@ -163,7 +168,7 @@ impl Deploys {
                 // A rollback of a stack that has only jobs may still have to remove services.
                 let none = BTreeSet::new();
                 self.engine
-                    .apply_services(stack, options, &none, true)
+                    .apply_services(stack, options, &execution.writes, &none, true)
                     .await?;
             }
             return self.mark_written(&stack.name, deploy).await;
@@ -185,9 +190,13 @@ impl Deploys {
                     verdict.waiting.clear();
                 })
                 .await?;
-                let applied = self
-                    .engine
-                    .apply_services(stack, options, &services, is_last);
+                let applied = self.engine.apply_services(
+                    stack,
+                    options,
+                    &execution.writes,
+                    &services,
+                    is_last,
+                );
                 applied.await?;
                 let applied =
                     |verdict: &mut Verdict| verdict.applied.extend(services.iter().cloned());
@@ -204,7 +213,16 @@ impl Deploys {
                 self.add_events(deploy, &services, is_last).await;
             }
             RolloutStep::Resume(service, forced) => {
-                execution.content.options.resume(service, forced)
+                tracing::info!(
+                    service,
+                    "Docker has cancelled a task, so the update is resumed"
+                );
+                execution
+                    .content
+                    .options
+                    .retries
+                    .insert(service.clone(), forced);
+                execution.writes.resumed.insert(service);
             }
             RolloutStep::Wait(mut waiting) => {
                 if execution.waiting.as_ref() != Some(&waiting) {
@@ -269,8 +287,8 @@ impl Deploys {
             return Ok(RolloutStep::Wait(waits));
         }
         if let RolloutStep::Apply { services, .. } = &step {
-            let Content { stack, options } = &mut execution.content;
-            options.context.copies = self
+            let stack = &execution.content.stack;
+            execution.writes.copies = self
                 .choose_copies(deploy, stack, services, observation)
                 .await?;
         }

@@ -1,83 +1,95 @@
 //! Protects the user of a deploy plan: refuses what cannot work in this cluster, and masks secret values.
 
 use std::collections::BTreeMap;
-use std::time::Duration;
 
 use serde_json::Value;
 use swarmer_cluster::peers::inventory::{self, Inventory};
 use swarmer_core::model::{NodeId, Ports};
-use swarmer_plan::image_copies::Copies;
+use swarmer_plan::operations::unguarded::{unguarded_nodes, unguarded_problems, written_with_data};
 use swarmer_plan::proxy::Setting;
 use swarmer_plan::spec::stack::Stack;
 use swarmer_plan::spec::views::MountView;
 use swarmer_plan::spec::{Node, Spec};
 use swarmer_plan::stacks::agent_ports::UsedPorts;
 use swarmer_plan::stacks::masking;
+use swarmer_plan::stacks::missing_images;
 use swarmer_plan::stacks::objects::{
     PresentVolume, declared_mounts, missing_external_volume, new_external_volumes, volume_problems,
 };
 use swarmer_plan::stacks::stack_changes::{StackPlan, StackProblem};
-use swarmer_plan::volumes::{
-    ImageVolumes, VOLUMES, declared_volumes, images_to_inspect, replication,
-};
+use swarmer_plan::swarm::records::NODES;
+use swarmer_plan::volumes::{VOLUMES, replication};
 
-use super::DeployError;
 use super::admission::Server;
-use crate::deploys::Content;
-use crate::docker::stacks::images::missing;
+use super::{DeployError, Planned};
+
 use crate::proxy;
 
-/// A deploy waits no longer than this for each image's `VOLUME`s. The next deploy finds the files in one that it misses.
-const LOOKUP_TIMEOUT: Duration = Duration::from_secs(1);
-
-/// Adds the problems that only the cluster's state reveals. `proxy`: the setting with which the deploy enables
-/// the proxy.
+/// Adds what only the cluster's state reveals. `proxy`: the setting with which the deploy enables the proxy.
 pub(super) async fn check(
     server: &Server<'_>,
-    content: &Content,
-    plan: &mut StackPlan,
+    planned: &mut Planned,
     proxy: Option<&Setting>,
 ) -> Result<(), DeployError> {
-    let stack = &content.stack;
-    let removed = plan.removed();
-    let preflight = proxy::preflight(
-        &server.deploys.store.state(),
-        &stack.services,
-        &removed,
-        server.node,
-        proxy,
-    )?;
-    plan.addresses = preflight.addresses;
-    plan.proxy_settings = preflight.settings;
-    plan.problems.extend(preflight.problems);
-    describe_replication(server, stack, plan).await?;
-    let changed = changed_volumes(server, content, plan).await;
-    plan.problems.extend(changed);
+    let stack = &planned.content.stack;
+    let plan = &planned.plan;
+    let state = server.deploys.store.state();
+    let preflight = proxy::preflight(&state, &stack.services, &plan.removed(), server.node, proxy)?;
+    let (replicas, of_replication) = describe_replication(server, stack).await?;
+    let changed = changed_volumes(server, planned).await;
     let (nodes, swarm) = server.deploys.engine.nodes_and_swarm().await?;
-    let images = missing::images(plan, stack);
+    let unguarded = unguarded(server, stack, plan, &nodes).await?;
+    let images = missing_images::images(plan, stack);
     let conflicts =
         |inventories: &_| port_conflicts(server, stack, plan, &nodes, &swarm, inventories);
     // A deploy waits for slow nodes only if something is wrong.
-    if images.is_empty() && conflicts(&BTreeMap::new()).is_empty() {
-        return Ok(());
+    let mut inventories = BTreeMap::new();
+    if !images.is_empty() || !conflicts(&inventories).is_empty() {
+        inventories = inventory::collect(&server.deploys.store, &images).await;
     }
-    let inventories = inventory::collect(&server.deploys.store, &images).await;
     let conflicts = conflicts(&inventories);
-    plan.problems.extend(conflicts);
-    missing::refuse_unavailable(plan, stack, &nodes, |node, image| {
+    missing_images::refuse_unavailable(&mut planned.plan, stack, &nodes, |node, image| {
         let inventory = inventories
             .values()
             .find(|inventory| inventory.swarm_node == node)?;
         inventory.images.get(image).map(Option::is_some)
     });
+    planned.plan.addresses = preflight.addresses;
+    planned.plan.proxy_settings = preflight.settings;
+    planned.plan.made.extend(replicas);
+    planned.add(
+        [
+            unguarded,
+            preflight.problems,
+            of_replication,
+            changed,
+            conflicts,
+        ]
+        .concat(),
+    );
     Ok(())
 }
 
+async fn unguarded(
+    server: &Server<'_>,
+    stack: &Stack,
+    plan: &StackPlan,
+    nodes: &[Node],
+) -> Result<Vec<StackProblem>, DeployError> {
+    let services = written_with_data(stack, plan);
+    if services.is_empty() {
+        return Ok(Vec::new());
+    }
+    let status = (server.status)().await;
+    let unguarded = unguarded_nodes(&status, &server.deploys.store.state().get(NODES)?);
+    Ok(unguarded_problems(&services, &unguarded, nodes))
+}
+
+/// The replicas that the deploy creates, and the warnings about them.
 async fn describe_replication(
     server: &Server<'_>,
     stack: &Stack,
-    plan: &mut StackPlan,
-) -> Result<(), DeployError> {
+) -> Result<(Vec<String>, Vec<StackProblem>), DeployError> {
     let volumes = server.deploys.store.state().get(VOLUMES)?;
     let present = if volumes.volumes.values().any(|volume| volume.replicate) {
         server
@@ -88,18 +100,17 @@ async fn describe_replication(
     } else {
         Vec::new()
     };
-    let (made, warnings) = replication::plan_notes(stack, &present, &volumes);
-    plan.made.extend(made);
-    plan.problems.extend(warnings);
-    Ok(())
+    Ok(replication::plan_notes(stack, &present, &volumes))
 }
 
 /// Compares the stack's volumes with those on the nodes. A stack that only keeps its plain volumes asks no node.
-async fn changed_volumes(
-    server: &Server<'_>,
-    content: &Content,
-    plan: &StackPlan,
-) -> Vec<StackProblem> {
+async fn changed_volumes(server: &Server<'_>, planned: &Planned) -> Vec<StackProblem> {
+    let Planned {
+        content,
+        plan,
+        unedited,
+        ..
+    } = planned;
     let is_written = |name: &str| {
         plan.services
             .iter()
@@ -129,7 +140,7 @@ async fn changed_volumes(
     volume_problems(
         &content.stack,
         &present.collect::<Vec<_>>(),
-        content.options.strictness(),
+        content.options.strictness(unedited),
     )
 }
 
@@ -150,35 +161,6 @@ pub(super) async fn missing_volumes(
         }
     }
     Ok(missing.into_iter().map(missing_external_volume).collect())
-}
-
-/// Looks up the `VOLUME` paths of the stack's images: in the cluster's registry, or else on the nodes.
-pub(super) async fn image_volumes(server: &Server<'_>, stack: &Stack) -> ImageVolumes {
-    let mut found = ImageVolumes::new();
-    let mut unknown = Vec::new();
-    let copies = Copies::of(&server.deploys.store.state());
-    for image in images_to_inspect(stack) {
-        let name = copies
-            .any(&stack.name, &image)
-            .unwrap_or_else(|| image.clone());
-        let stored = (server.image_config)(name);
-        match tokio::time::timeout(LOOKUP_TIMEOUT, stored).await {
-            Ok(Some(config)) => drop(found.insert(image, declared_volumes(&config["config"]))),
-            _ => unknown.push(image),
-        }
-    }
-    if !unknown.is_empty() {
-        let inventories =
-            inventory::collect_within(&server.deploys.store, &unknown, LOOKUP_TIMEOUT).await;
-        for (image, paths) in inventories
-            .into_values()
-            .flat_map(|inventory| inventory.images)
-        {
-            let known = found.entry(image).or_default();
-            known.extend(paths.into_iter().flatten());
-        }
-    }
-    found
 }
 
 fn port_conflicts(
@@ -211,11 +193,12 @@ fn port_conflicts(
 }
 
 /// Masks the values in the plan that may be secret.
-pub(super) async fn mask(server: &Server<'_>, content: &Content, plan: &mut StackPlan) {
+pub(super) async fn mask(server: &Server<'_>, planned: &mut Planned) {
+    let Planned { content, plan, .. } = planned;
     if content.options.by_deployer {
         // An operator may have written the earlier files, so a deployer sees none of their values.
         let mut wanted = content.stack.clone();
-        if content.options.context.back.is_some() {
+        if content.options.request.back.is_some() {
             wanted.from_environment.clear();
         }
         return masking::mask(plan, &wanted, None);

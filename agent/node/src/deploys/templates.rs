@@ -119,7 +119,7 @@ impl Deploys {
 
     /// Whether a deploy that changes no service is still needed, to record how the stack uses its stored variables.
     pub(super) async fn has_new_templates(&self, content: &Content) -> bool {
-        if content.options.context.variables == 0 {
+        if content.options.request.variables == 0 {
             return false;
         }
         let stack = &content.stack;

@@ -72,15 +72,11 @@ impl Server<'_> {
         }
         if revision.is_none() {
             deploys.check_source(&mut request).await?;
-            let mut plan = self.deploy_variables(&request, true).await?;
+            let plan = self.deploy_variables(&request, true).await?;
             if request.is_dry_run {
-                plan.problems.extend(deploys.similar_stack(&request));
-                return Ok(plan);
+                return Ok(plan.with_problems(deploys.similar_stack(&request)));
             }
-            if let Some(problem) = plan.problems.iter().find(|problem| problem.fails) {
-                return Err(DeployError::Invalid(problem.what.clone()));
-            }
-            request.accepted.check(plan.risks())?;
+            request.accepted.admit(plan)?;
             let origin = deploys.origin(request.by, id, request.undoes.into_iter().collect());
             revision = deploys
                 .store_variables(&name, &request.change, &origin, request.by)
@@ -159,7 +155,6 @@ impl Server<'_> {
             Redeploy::Services(services) => *services,
         };
         let deploy = DeployRequest {
-            content,
             source: Source::Variables,
             verdict,
             by: request.by,
@@ -170,8 +165,7 @@ impl Server<'_> {
             accepted: request.accepted.clone(),
             confirmed_plan: None,
         };
-        let mut plan = self.admit(deploy).await?;
-        plan.problems.extend(warnings);
+        let mut plan = self.admit(content, deploy).await?.with_problems(warnings);
         plan.services.retain(|service| service.act != Act::Leave);
         for service in &mut plan.services {
             // Labels such as `swarmer:may-finish` are the agents' own notes.
@@ -278,22 +272,21 @@ impl Deploys {
         });
         let wanted = self.variables_after(name, None, &change)?;
         let Services {
-            mut content,
-            verdict,
-            ..
+            content, verdict, ..
         } = match self.redeploy(name, &wanted, verdict).await? {
             Redeploy::None(why) => return Ok(Some(why)),
             Redeploy::Services(services) => *services,
         };
-        if content.options.context.follows != Some(failed.number) {
+        if content.options.request.follows != Some(failed.number) {
             return Err(DeployError::Superseded);
         }
-        let (mut plan, _) = self.checked_plan(&mut content).await?;
+        let mut planned = self.checked_plan(content).await?;
+        let plan = &mut planned.plan;
         plan.mark_risks(false, &BTreeSet::new());
         // A deploy that has failed before its first write leaves only the stored values to undo.
-        if let Some(why) = undo::objection(&plan, failed.number, None)
-            && plan.changes()
-        {
+        if !plan.changes() {
+            plan.problems.clear();
+        } else if let Some(why) = undo::objection(plan, failed.number, None) {
             return Ok(Some(why));
         }
         self.store_variables(name, &change, &origin, failed.operator)
@@ -301,9 +294,13 @@ impl Deploys {
         let stored = self.variables(name, None)?;
         // After another change, the executor's next turn plans this again.
         if stored.values == wanted.values {
-            content.options.context.variables = stored.revision;
-            self.enqueue(&content, &plan, failed.operator, &verdict)
-                .await?;
+            planned.content.options.request.variables = stored.revision;
+            self.enqueue(
+                &Accepted::default().admit(planned)?,
+                failed.operator,
+                &verdict,
+            )
+            .await?;
         }
         Ok(None)
     }

@@ -214,7 +214,7 @@ impl Deploys {
         of_token: Option<&str>,
     ) -> Result<(), DeployError> {
         let name = &content.stack.name;
-        let used = content.options.context.variables;
+        let used = content.options.request.variables;
         if self.variables(name, of_token)?.revision == used {
             return Ok(());
         }

@@ -98,8 +98,8 @@ impl Deploys {
         if let Err(error) = self.retire_failed_jobs(stack).await {
             tracing::warn!(stack, %error, "cannot keep Swarm from repeating the stack's failed jobs");
         }
-        if let Err(error) = self.hold_on_hosts(stack).await {
-            tracing::warn!(stack, %error, "cannot keep the stack's services on the nodes of their host directories");
+        if let Err(error) = self.adopt_storage(stack).await {
+            tracing::warn!(stack, %error, "cannot adopt the stack's storage");
         }
         self.change_verdict(deploy, |verdict| {
             verdict.outcome.get_or_insert_with(|| outcome.clone());

@@ -4,6 +4,7 @@
 //! of that specification would leave the previous release running, so every edit first makes the second update.
 
 use serde_json::Value;
+use swarmer_plan::operations::change_check::ServicePlan;
 use swarmer_plan::spec::replicas::PASSING;
 use swarmer_plan::spec::slow_stop::{Writers, awaited};
 use swarmer_plan::spec::{Node, Service, Spec};
@@ -71,19 +72,21 @@ impl LocalEngine {
         self.update_spec(listed, spec).await
     }
 
-    pub(super) async fn roll_back(&self, name: &str, writers: &Writers) -> Result<(), EngineError> {
+    pub(super) async fn roll_back(
+        &self,
+        plan: &ServicePlan,
+        writers: &Writers,
+    ) -> Result<(), EngineError> {
         retry_if_outdated(|| async {
-            let found = self.editable_service(name).await?;
+            let found = self.editable_service(&plan.name).await?;
             let mut previous = found.previous_spec().clone();
             if previous.is_object() {
+                previous = plan.applied_to(&found);
                 let replaces_tasks = previous.differs_in_tasks(found.spec());
                 writers.protect(&found, &mut previous, replaces_tasks);
             }
-            // Docker's own rollback can neither add the constraint, nor leave out that of an earlier wait.
-            if [&previous, found.previous_spec()]
-                .iter()
-                .any(|spec| awaited(spec.template().0).is_some())
-            {
+            // Docker's own rollback can neither add a constraint or a volume, nor leave out that of an earlier wait.
+            if previous != *found.previous_spec() || awaited(previous.template().0).is_some() {
                 previous.remove_label(PASSING);
                 return self
                     .post(

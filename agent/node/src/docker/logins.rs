@@ -1,16 +1,16 @@
 //! The engine calls that check a registry login, and that give it to a service.
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 
 use swarmer_plan::deploys::logins::{Access, Logins, Refresh};
 use swarmer_plan::spec::Spec;
+use swarmer_plan::spec::image::registry_of;
 use swarmer_runtime::http_client::Request;
 
 use super::error::EngineError;
 use super::lists::Filter;
 use super::local::LocalEngine;
-use super::specs::{registry_of, update_path};
+use super::specs::update_path;
 use super::stacks::images::is_refused;
 
 /// A deploy that needs no image does not wait longer for a registry.
@@ -25,8 +25,6 @@ pub struct LoginPlan {
     pub(crate) after: String,
     /// The services that get their new login without a restart.
     pub(crate) refreshed: Vec<String>,
-    /// The registries that require a login which the deployer has not sent.
-    pub(crate) missing: BTreeSet<String>,
 }
 
 /// The registry of the service's image.

@@ -8,13 +8,14 @@ use swarmer_plan::spec::json::items;
 use swarmer_plan::spec::labels::STACK_LABEL;
 use swarmer_plan::spec::views::{NetworkView, VolumeView};
 use swarmer_plan::spec::{Service, Spec};
+use swarmer_plan::stacks::found::name_networks;
 use swarmer_plan::stacks::objects::volume_settings;
 
 use super::error::EngineError;
 use super::lists::Filter;
 use super::local::LocalEngine;
 use super::stacks::files::VERSION_OF;
-use super::stacks::{NETWORKS, lasting_spec, name_networks};
+use super::stacks::{NETWORKS, lasting_spec};
 use super::volumes::is_anonymous;
 
 impl LocalEngine {

@@ -7,12 +7,14 @@ use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
 use serde_json::Value;
+use swarmer_plan::spec::checksum::checksum;
 use swarmer_plan::spec::host_data::covers;
 use swarmer_plan::spec::json::{items, string};
 use swarmer_plan::spec::labels::CACHE_LABEL;
 use swarmer_plan::spec::views::{ListedContainerView, VolumeView};
 use swarmer_plan::volumes::ImmovableMount;
 
+use super::image_files::ImageFiles;
 use super::volumes::{SERVICE, is_anonymous};
 
 /// These file system types keep nothing on this node's disks.
@@ -28,11 +30,13 @@ pub struct RealMounts {
 }
 
 /// The directory in which Docker provides a volume.
-#[derive(Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Directory {
-    path: PathBuf,
+    pub(crate) path: PathBuf,
     /// The empty files and directories that Docker has created in it for the container's other mounts.
-    mount_points: Vec<PathBuf>,
+    pub(crate) mount_points: Vec<PathBuf>,
+    /// The image from which Docker has filled the directory, and its path in that image.
+    pub(crate) origin: Option<(String, String)>,
 }
 
 impl Directory {
@@ -44,13 +48,17 @@ impl Directory {
         });
         Self {
             mount_points: nested.collect(),
+            origin: Some((
+                string(&container.0["ImageID"]).to_owned(),
+                target.to_owned(),
+            )),
             path,
         }
     }
 
-    /// Whether it contains a file. Empty directories and sockets are not data. A tree that cannot be read, or
-    /// that is too large to search, counts as data.
-    fn has_data(&self) -> bool {
+    /// Whether it contains a file or a link that is not among the image's `originals`. Empty directories and sockets
+    /// are not data. A tree that cannot be read, or that is too large to search, counts as data. This blocks.
+    pub(crate) fn has_data(&self, originals: &ImageFiles) -> bool {
         let mut pending = vec![self.path.clone()];
         let mut visited = 0;
         while let Some(directory) = pending.pop() {
@@ -59,18 +67,45 @@ impl Directory {
                 Err(error) if error.kind() == ErrorKind::NotFound => continue,
                 Err(_) => return true,
             };
-            for entry in entries.flatten() {
+            for entry in entries {
                 visited += 1;
-                match entry.file_type() {
-                    _ if visited > MAX_VISITED => return true,
-                    _ if self.mount_points.contains(&entry.path()) => {}
-                    Ok(kind) if kind.is_dir() => pending.push(entry.path()),
-                    Ok(kind) if kind.is_file() => return true,
-                    _ => {}
+                let Ok((path, kind)) =
+                    entry.and_then(|entry| Ok((entry.path(), entry.file_type()?)))
+                else {
+                    return true;
+                };
+                if visited > MAX_VISITED + 2 * originals.len() {
+                    return true;
+                } else if self.mount_points.contains(&path) {
+                    continue;
+                } else if kind.is_dir() {
+                    pending.push(path);
+                } else if (kind.is_file() || kind.is_symlink())
+                    && !self.is_original(&path, originals)
+                {
+                    return true;
                 }
             }
         }
         false
+    }
+
+    fn is_original(&self, path: &Path, originals: &ImageFiles) -> bool {
+        let original = path
+            .strip_prefix(&self.path)
+            .ok()
+            .and_then(|own| originals.get(own));
+        let Some(&(size, sum)) = original else {
+            return false;
+        };
+        let content = match path.symlink_metadata() {
+            Ok(file) if file.is_symlink() => {
+                fs::read_link(path).map(|target| target.into_os_string().into_encoded_bytes())
+            }
+            Ok(file) if file.len() == size => fs::read(path),
+            _ => return false,
+        };
+        content.is_ok_and(|content| checksum(content) == sum)
     }
 }
 
@@ -79,7 +114,7 @@ impl RealMounts {
     pub fn with_data(&self) -> Vec<ImmovableMount> {
         let used = self.immovable.iter().filter(|(mount, directory)| {
             // The agent's mount namespace may not show what Docker has mounted on a bound volume.
-            mount.device.is_some() || directory.has_data()
+            mount.device.is_some() || directory.has_data(&ImageFiles::new())
         });
         let used: BTreeSet<&ImmovableMount> = used.map(|(mount, _)| mount).collect();
         used.into_iter().cloned().collect()
@@ -134,6 +169,25 @@ mod tests {
     use super::*;
 
     #[test]
+    fn the_unchanged_files_of_the_image_are_no_data() {
+        let temporary = tempfile::tempdir().unwrap();
+        let path = temporary.path().to_owned();
+        fs::write(path.join("index.html"), "old").unwrap();
+        std::os::unix::fs::symlink("index.html", path.join("link")).unwrap();
+        let file =
+            |name: &str, content: &str| (name.into(), (content.len() as u64, checksum(content)));
+        let originals = ImageFiles::from([file("index.html", "old"), file("link", "index.html")]);
+        let directory = Directory {
+            path: path.clone(),
+            mount_points: Vec::new(),
+            origin: None,
+        };
+        assert!(!directory.has_data(&originals));
+        fs::write(path.join("index.html"), "new").unwrap();
+        assert!(directory.has_data(&originals));
+    }
+
+    #[test]
     fn mount_points_and_empty_directories_are_not_data() {
         let disk = tempfile::tempdir().unwrap();
         let mounts = ["/srv", "/srv/db/data", "/srv/db/settings"];
@@ -142,9 +196,9 @@ mod tests {
         let directory = Directory::of(VolumeView(&volume), "/srv", ListedContainerView(&container));
         fs::create_dir_all(disk.path().join("db/data")).unwrap();
         fs::write(disk.path().join("db/settings"), "").unwrap();
-        assert!(!directory.has_data());
+        assert!(!directory.has_data(&ImageFiles::new()));
         fs::write(disk.path().join("db/orders"), "").unwrap();
-        assert!(directory.has_data());
+        assert!(directory.has_data(&ImageFiles::new()));
     }
 
     #[test]

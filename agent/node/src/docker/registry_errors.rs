@@ -1,10 +1,10 @@
 //! Explains why the engine cannot reach a registry.
 
 use swarmer_plan::outbound::{Obstacle, advised, engine_has_proxy};
+use swarmer_plan::spec::image::registry_of;
 
 use super::error::EngineError;
 use super::local::LocalEngine;
-use super::specs::registry_of;
 
 const GATEWAY_TIMEOUT: u16 = 504;
 

@@ -35,7 +35,7 @@ pub async fn retry_if_outdated<T, E: Outdated, F: Future<Output = Result<T, E>>>
 
 #[cfg(test)]
 mod tests {
-    use crate::docker::DeployContext;
+
     use std::sync::atomic::{AtomicUsize, Ordering};
     use std::sync::{Arc, Mutex};
 
@@ -43,14 +43,14 @@ mod tests {
     use axum::http::StatusCode;
     use futures_util::FutureExt as _;
     use serde_json::{Value, json};
-    use swarmer_plan::operations::change_check::ServiceChange;
+    use swarmer_plan::deploys::options::StackOptions;
     use swarmer_plan::spec::Spec;
     use swarmer_plan::spec::stack::Stack;
     use swarmer_plan::swarm::Availability;
     use tempfile::TempDir;
 
     use super::*;
-    use crate::docker::{LocalEngine, MayContinue, StackOptions, test_engine};
+    use crate::docker::{LocalEngine, MayContinue, WriteState, test_engine};
 
     /// One version counts for all objects.
     struct Swarm {
@@ -122,15 +122,14 @@ mod tests {
             services: [("web".into(), Spec(spec("a:2")))].into(),
             ..Stack::default()
         };
-        let options = StackOptions {
-            context: DeployContext {
-                may_continue,
-                ..DeployContext::default()
-            },
-            ..StackOptions::default()
+        let state = WriteState {
+            may_continue,
+            ..WriteState::default()
         };
         let all = stack.services.keys().cloned().collect();
-        engine.apply_services(&stack, &options, &all, true).await
+        engine
+            .apply_services(&stack, &StackOptions::default(), &state, &all, true)
+            .await
     }
 
     #[tokio::test]
@@ -138,7 +137,7 @@ mod tests {
         let (engine, swarm, _directory) = engine(0);
         let changes = [
             deploy(&engine, None).boxed(),
-            engine.change_service("web", ServiceChange::Restart).boxed(),
+            engine.restart_service("web").boxed(),
             engine.set_availability("w", Availability::Drain).boxed(),
         ];
         for (before, change) in changes.into_iter().enumerate() {
@@ -185,16 +184,16 @@ mod tests {
             let asked = AtomicUsize::new(0);
             let options = StackOptions {
                 prune: true,
-                context: DeployContext {
-                    may_continue: Some(Arc::new(move || {
-                        std::future::ready(asked.fetch_add(1, Ordering::Relaxed) < allowed).boxed()
-                    })),
-                    ..DeployContext::default()
-                },
                 ..StackOptions::default()
             };
+            let state = WriteState {
+                may_continue: Some(Arc::new(move || {
+                    std::future::ready(asked.fetch_add(1, Ordering::Relaxed) < allowed).boxed()
+                })),
+                ..WriteState::default()
+            };
             let none = std::collections::BTreeSet::new();
-            let applied = engine.apply_services(&stack, &options, &none, is_last);
+            let applied = engine.apply_services(&stack, &options, &state, &none, is_last);
             assert_eq!(applied.await.is_ok(), allowed > 1);
             assert_eq!(swarm.lock().unwrap().written, removed);
         }

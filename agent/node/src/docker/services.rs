@@ -8,12 +8,8 @@ use std::collections::{BTreeMap, HashMap};
 
 use serde_json::json;
 use swarmer_api::swarm::{SwarmServiceStatus, TaskError};
-use swarmer_plan::operations::change_check::{ChangeCheck, ServiceChange, ServiceState};
-use swarmer_plan::operations::stop::contested_data;
-use swarmer_plan::operations::{selection, task};
+
 use swarmer_plan::spec::image_copy::original;
-use swarmer_plan::spec::node::find_node;
-use swarmer_plan::spec::one_off::is_run_of;
 use swarmer_plan::spec::replicas::Replicas;
 use swarmer_plan::spec::task::TaskState;
 use swarmer_plan::spec::{Node, Service, Spec, Task};
@@ -82,62 +78,6 @@ impl LocalEngine {
             docker.delete_service(name).await
         })
         .await
-    }
-
-    /// Returns what an operator must know before this change, and changes nothing.
-    pub async fn check_change(
-        &self,
-        name: &str,
-        change: &ServiceChange,
-        members: &ClusterNodes,
-    ) -> Result<ChangeCheck, EngineError> {
-        let (service, mut runs, nodes) = tokio::try_join!(
-            self.inspect_service(name),
-            self.runs(),
-            self.list_nodes(Filter::ALL),
-        )?;
-        runs.retain(|run| is_run_of(selection::name(run), selection::name(&service)));
-        let ids = runs.iter().chain([&service]).map(|found| found.id());
-        let tasks = self.tasks_of_listed(&Vec::from_iter(ids)).await?;
-        let tasks = task::Task::list(&tasks).into_iter();
-        let (tasks, run_tasks): (Vec<_>, Vec<_>) =
-            tasks.partition(|task| service.id() == task.service_id);
-        let is_reachable = |id: &str| {
-            let is_alive = members.get(id).map(|member| !member.unreachable);
-            find_node(&nodes, id).is_some_and(|node| node.is_reachable(is_alive))
-        };
-        let writers = match change.started_spec(&service) {
-            Some(spec) => self.running_writers(spec).await?,
-            None => Vec::new(),
-        };
-        let state = ServiceState {
-            service: &service,
-            tasks: &tasks,
-            run_tasks: &run_tasks,
-            nodes: &nodes,
-            is_reachable: &is_reachable,
-        };
-        Ok(state.check(change, writers))
-    }
-
-    /// The specifications of the running services that write to the data of this stopped one.
-    pub(crate) async fn running_writers(&self, stopped: &Spec) -> Result<Vec<Spec>, EngineError> {
-        let is_awaited = |other: &Spec| other.name() == stopped.name() && stopped.start_waits();
-        let mut others = self.list_services(Filter::ALL).await?;
-        others.retain(|other| {
-            !is_awaited(other.spec()) && !contested_data(stopped, other.spec()).is_empty()
-        });
-        if others.is_empty() || stopped.is_job_template() {
-            return Ok(Vec::new());
-        }
-        let ids: Vec<&str> = others.iter().map(|other| other.id()).collect();
-        let (tasks, nodes) = tokio::try_join!(self.tasks_of_listed(&ids), self.ready_nodes())?;
-        let mut tasks = task::Task::list(&tasks);
-        // Swarm lists the tasks of a dead node as running for a day.
-        tasks.retain(|task| task.is_running() && nodes.contains(&task.node));
-        let running = Vec::from_iter(tasks.iter().map(|task| task.service_id.as_str()));
-        others.retain(|other| running.contains(&other.id()));
-        Ok(others.into_iter().map(Service::into_spec).collect())
     }
 }
 

@@ -150,13 +150,10 @@ pub(super) fn with_tag(image: &str) -> String {
     }
 }
 
-/// Where an image comes from, as Docker's file of logins calls it.
-pub(super) fn registry_of(image: &str) -> &str {
-    ImageRef(image).host().unwrap_or("docker.io")
-}
-
 #[cfg(test)]
 mod tests {
+    use swarmer_plan::spec::image::registry_of;
+
     use super::*;
 
     #[test]

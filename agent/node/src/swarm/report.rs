@@ -9,8 +9,8 @@ use swarmer_core::state::RecordError;
 use swarmer_core::state::State;
 use swarmer_plan::facts;
 use swarmer_plan::spec::swarm::EngineRole;
+use swarmer_plan::storage::StackStorage;
 use swarmer_plan::swarm::{EngineInfo, EngineState, Records, Refusal, Status, SwarmView};
-use swarmer_plan::volumes::HOST_DIRECTORIES;
 use swarmer_plan::volumes::unmovable::SWARM_HOST_DATA;
 use swarmer_runtime::disk::DiskError;
 use swarmer_runtime::task::{Chain, RepeatedLog};
@@ -108,10 +108,7 @@ impl Report {
         let single = swarm.map_or_default(|swarm| &swarm.single[..]);
         let single = single.iter().map(|(name, nodes)| format!("{name}={nodes}"));
         self.node.set(facts::SWARM_SINGLE, Vec::from_iter(single));
-        let host_data = swarm.map(|swarm| {
-            let known = state.get(HOST_DIRECTORIES).unwrap_or_default();
-            known.with(&swarm.host_data)
-        });
+        let host_data = swarm.map(|swarm| StackStorage::with_host_data(state, &swarm.host_data));
         self.node
             .set(SWARM_HOST_DATA, host_data.unwrap_or_default());
     }

@@ -6,6 +6,7 @@ use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 use swarmer_core::model::UnixMillis;
+use swarmer_plan::storage::Question;
 use swarmer_plan::volumes::{Backup, Slice};
 
 use super::record::Environment;
@@ -35,6 +36,8 @@ pub(super) enum VolumeCommand {
     PrepareReplica,
     /// Deletes the volume with its mirror and all that was set aside.
     Delete,
+    /// The only order of its stream. Answer: an `Answer` to each question.
+    Inspect(Vec<Question>),
 }
 
 /// A separate Docker volume for a restored backup.

@@ -37,5 +37,5 @@ pub(crate) use jobs::Context;
 pub(crate) use leaving::{answer_leaving, evacuate};
 pub(crate) use local_restic::LocalRestic;
 pub use start_guard::{Admission, Bundles, StartGuard};
-pub(crate) use survey::unlabel_rolled_back;
+pub(crate) use survey::{inspect, unlabel_rolled_back};
 pub(crate) use verdicts::{answer_directories, ask_about_start};

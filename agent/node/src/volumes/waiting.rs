@@ -3,7 +3,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
-use swarmer_plan::operations::change_check::ServiceChange;
 use swarmer_plan::volumes::VolumesInput;
 use swarmer_runtime::task::clock;
 
@@ -44,9 +43,7 @@ impl Waiting {
                         service = service.name,
                         "the service's task is still pending although its volume's node is ready: forcing a service update so that Swarm schedules it again"
                     );
-                    engine
-                        .change_service(&service.name, ServiceChange::Restart)
-                        .await?;
+                    engine.restart_service(&service.name).await?;
                     None
                 }
                 Some(Some((same, since))) if same == tasks => Some((same, since)),

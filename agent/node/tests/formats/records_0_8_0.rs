@@ -61,7 +61,7 @@ fn released_node_reports_are_unchanged() {
 
 #[test]
 fn released_volume_and_registry_formats_are_unchanged() {
-    record_is_unchanged("host directories", &volumes::HOST_DIRECTORIES);
+    record_is_unchanged("host directories", &swarmer_plan::storage::HOST_DIRECTORIES);
     round_trips::<volumes::PinProgress>("pin progress");
     round_trips::<registry::RemovalStep>("removal step");
 }

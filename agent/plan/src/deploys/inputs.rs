@@ -85,6 +85,19 @@ impl ProjectInputs {
 }
 
 impl Checkout {
+    pub fn is_same_repository(&self, other: &Self) -> bool {
+        // A pipeline or an SSH alias may reach the same repository under another host name.
+        let paths = |checkout: &Self| -> BTreeSet<String> {
+            let all = checkout
+                .repositories
+                .iter()
+                .filter_map(|repository| repository.split_once('/'));
+            all.map(|(_, path)| path.to_owned()).collect()
+        };
+        !self.commit.is_empty() && self.commit == other.commit
+            || !paths(self).is_disjoint(&paths(other))
+    }
+
     /// For a checkout that lacks the `deployed` commit in its history: returns the old and the new branch if the deploy
     /// switches between them, and `None` if the checkout is outdated. `is_ancestor` is `None` if the clone does not
     /// have the deployed commit at all. Only a later commit is then certain not to be its ancestor.
@@ -191,16 +204,7 @@ impl Comparison<'_> {
     fn other_project(&self, name: &str, plan: &StackPlan) -> Option<String> {
         let advice = "If this is another project, give it its own name with --name, or it takes over that project's services and volumes.";
         if let (Some(before), Some(now)) = (&self.before.git, &self.now.git) {
-            // A pipeline or an SSH alias may reach the same repository under another host name.
-            let paths = |checkout: &Checkout| -> BTreeSet<String> {
-                let all = checkout
-                    .repositories
-                    .iter()
-                    .filter_map(|repository| repository.split_once('/'));
-                all.map(|(_, path)| path.to_owned()).collect()
-            };
-            let is_same = self.knows_commit || !paths(before).is_disjoint(&paths(now));
-            if is_same {
+            if self.knows_commit || before.is_same_repository(now) {
                 return (before.path != now.path).then(|| {
                     format!("{name} was deployed from the repository's directory ./{}, but this is ./{}. {advice}", before.path, now.path)
                 });

@@ -36,6 +36,7 @@ const _: fn(UpRequest) = |request| {
         risks: _,
         // They only waive a risk that the client could accept anyway.
         removed_hosts: _,
+        has_default_name: _,
     } = request;
 };
 

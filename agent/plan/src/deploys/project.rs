@@ -167,6 +167,9 @@ pub struct UpRequest {
     pub pull: BTreeSet<String>,
     /// The command has named services, and `stack` has only those.
     pub is_partial: bool,
+    /// The command has no `--name`, so a new stack may only be a renamed project.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub has_default_name: bool,
     pub inputs: Option<ProjectInputs>,
     pub commit: Option<Commit>,
     /// The commit is an ancestor of the deployed one, which therefore stays on record if nothing changes.
@@ -285,61 +288,6 @@ pub fn own_volumes<'s>(stack: &str, specs: impl Iterator<Item = &'s Spec>) -> BT
         volumes.extend(own.filter(|name| local.contains(name)));
     }
     volumes
-}
-
-/// The problems of the orphans that keep running. A renamed database must not run twice on one volume.
-/// `orphans` is `None` for a stack file. `present`: the specifications of the stack's services in the Swarm.
-pub fn orphan_problems(
-    stack: &Stack,
-    orphans: Option<&BTreeSet<String>>,
-    present: &BTreeMap<String, Spec>,
-    plan: &StackPlan,
-) -> Vec<StackProblem> {
-    let short = |name: &str| name_in_file(name, &stack.name).unwrap_or(name).to_owned();
-    let writes = |spec: Option<&Spec>| {
-        let spec = spec.unwrap_or(Spec::MISSING);
-        let service = ServiceVolumes::of("", spec);
-        // `swarmer up` marks a volume as shared by itself, and knows nothing of the orphan then.
-        let volumes = service
-            .writes
-            .iter()
-            .filter(|volume| orphans.is_some() || !service.shared.contains(*volume));
-        let volumes = volumes.map(|volume| format!("volume {volume}"));
-        let paths = spec.host_directories().into_iter().map(str::to_owned);
-        volumes.chain(paths).collect::<BTreeSet<String>>()
-    };
-    let left = plan
-        .services
-        .iter()
-        .filter(|service| service.act == Act::Leave);
-    let problems = left.filter_map(|planned| {
-        let old = ServiceVolumes::of(&planned.name, present.get(&planned.name)?);
-        let written = writes(present.get(&planned.name));
-        let is_running = !old.is_job && old.replicas != Some(0);
-        let shared = stack.services.iter().find_map(|(name, spec)| {
-            let mut added = &writes(Some(spec)) - &writes(present.get(name));
-            added.retain(|volume| is_running && written.contains(volume));
-            Some((short(name), added.pop_first()?))
-        });
-        let name = short(&old.name);
-        match (shared, orphans.map(|orphans| orphans.contains(&old.name))) {
-            (Some((new, volume)), None) => Some(StackProblem::failure(ProblemCode::VolumeSecondWriter, format!(
-                "service {name} is not in the file, but would keep writing to {volume} beside {new}: add --prune to remove {name} first, or label the volume with swarmer.shared"
-            ))),
-            (Some((new, volume)), Some(true)) => Some(StackProblem::failure(ProblemCode::VolumeSecondWriter, format!(
-                "service {name} is no longer in the project, but would keep writing to {volume} beside {new}: add --remove-orphans to remove {name} first"
-            ))),
-            (Some((new, volume)), Some(false)) => Some(StackProblem::failure(ProblemCode::VolumeSecondWriter, format!(
-                "service {name} is in an inactive profile, but would keep writing to {volume} beside {new}: activate its profile, or first run `swarmer scale {name}=0`"
-            ))),
-            (None, is_orphan) => (is_orphan == Some(true)).then(|| {
-                StackProblem::warning(ProblemCode::ServiceOrphaned, format!(
-                    "service {name} is no longer in the project: add --remove-orphans to remove it"
-                ))
-            }),
-        }
-    });
-    problems.collect()
 }
 
 /// The parts of a service's specification that the planner writes into.

@@ -1,20 +1,27 @@
-//! Decides whether a service can be scaled, restarted, updated or rolled back without endangering its data.
+//! Plans a change of one service outside a deploy: scaling, restarting, stopping, starting, another image or a rollback.
 //!
-//! A server runs this check before each such change. The CLI and the web UI show the result before they ask for it.
+//! A server plans each such change before it makes it. The CLI and the web UI show the risks before they ask for it.
+
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
+use serde_json::json;
 
 use super::Obstacle;
 use super::selection::name;
-use super::start_check::{self, StartRisk};
-use super::task::{Task, written_data};
+use super::start_check::is_idle;
 use crate::deploys::finished::{failure_code, is_finished};
 use crate::problem_code::ProblemCode;
-use crate::risks::Risk;
-use crate::spec::one_off::{is_run, is_run_of};
-use crate::spec::pins::ServiceVolumes;
+use crate::risks::{Reviewed, Risk};
+use crate::spec::one_off::is_run;
 use crate::spec::replicas::Replicas;
-use crate::spec::{Node, Service, Spec};
+use crate::spec::stopped::MISSING_DATA_LABEL;
+use crate::spec::{Service, Spec};
+use crate::stacks::retired_jobs;
+use crate::stacks::stack_changes::StackProblem;
+use crate::storage::{self, Change, Purpose, START_FIRST, StorageFacts, StoragePlan};
+
+const MOUNTS: &str = "/TaskTemplate/ContainerSpec/Mounts";
 
 /// A change of one service, outside a deploy.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -31,15 +38,45 @@ pub enum ServiceChange {
 }
 
 impl ServiceChange {
-    /// The specification with which this change starts a service that has no tasks, apart from its replica count.
-    pub fn started_spec<'s>(&self, service: &'s Service) -> Option<&'s Spec> {
-        let spec = service.spec();
-        let previous = service.previous_spec();
+    /// The specification that `service` is to get.
+    pub fn applied_to(&self, service: &Service) -> Spec {
+        let mut spec = service.spec().clone();
+        if matches!(self, Self::Restart | Self::Image(_)) {
+            retired_jobs::reactivate(&mut spec);
+        }
         match self {
-            Self::Start => Some(spec),
-            Self::Replicas(1..) => start_check::is_idle(spec).then_some(spec),
-            Self::RollBack => start_check::starts(spec, previous).then_some(previous),
-            _ => None,
+            Self::Stop => spec.stop(Replicas::of_service(service).map_or(1, |count| count.asked)),
+            Self::Start => spec.start(),
+            Self::Replicas(count) => {
+                let missing_data = spec.labels().get(MISSING_DATA_LABEL).cloned();
+                spec.start();
+                if let Some(reasons) =
+                    missing_data.filter(|_| *count == 0 && is_idle(service.spec()))
+                {
+                    spec.set_label(MISSING_DATA_LABEL, reasons);
+                }
+                spec.set_mode(json!({ "Replicated": { "Replicas": count } }));
+            }
+            Self::Image(image) => spec.set_image(image.as_str()),
+            Self::Restart => spec.set_force_update(spec.force_update() + 1),
+            Self::RollBack if service.previous_spec().is_object() => {
+                spec = service.previous_spec().clone()
+            }
+            Self::RollBack => {}
+        }
+        spec
+    }
+
+    /// Why this change makes no sense for the service.
+    pub fn obstacle(&self, service: &Service) -> Option<Obstacle> {
+        let name = name(service);
+        let spec = service.spec();
+        match self {
+            Self::Replicas(count) => unscalable(spec, *count),
+            Self::Restart if spec.is_job_template() => Some(scheduled_job(name, "restarted")),
+            Self::Restart => nothing_to_restart(service, name),
+            Self::Stop | Self::Start => unstoppable(spec),
+            Self::Image(_) | Self::RollBack => None,
         }
     }
 }
@@ -65,13 +102,6 @@ pub struct ChangeCheck {
 }
 
 impl ChangeCheck {
-    pub fn add(&mut self, risks: impl IntoIterator<Item = Risk>) {
-        for risk in risks {
-            self.risks.push(risk.what);
-            self.risk_codes.push(risk.code);
-        }
-    }
-
     /// The risks apart from the update order.
     pub fn coded_risks(&self) -> Vec<Risk> {
         self.risk_codes
@@ -91,211 +121,144 @@ impl ChangeCheck {
     }
 }
 
-/// A service and its surroundings.
-pub struct ServiceState<'a> {
-    /// As Docker lists it.
-    pub service: &'a Service,
-    pub tasks: &'a [Task],
-    /// The tasks of the service's `swarmer run` commands.
-    pub run_tasks: &'a [Task],
-    pub nodes: &'a [Node],
-    /// Takes a node's ID in the Swarm.
-    pub is_reachable: &'a dyn Fn(&str) -> bool,
+#[derive(Clone, Debug)]
+pub struct ServicePlan {
+    pub name: String,
+    pub change: ServiceChange,
+    pub storage: StoragePlan,
+    refusal: Option<Obstacle>,
+    has_no_node: bool,
+    /// The specification as the change alone would make it.
+    asked: Spec,
 }
 
-impl ServiceState<'_> {
-    /// `writers` has the running services that write to the data of [`ServiceChange::started_spec`].
-    pub fn check(&self, change: &ServiceChange, mut writers: Vec<Spec>) -> ChangeCheck {
-        let spec = self.service.spec();
-        let checked = match change {
-            ServiceChange::Replicas(count) => self.scale(*count),
-            ServiceChange::Restart => self.restart(),
-            ServiceChange::Image(_) => Ok(self.replace_tasks(spec, "UpdateConfig")),
-            ServiceChange::RollBack => Ok(self.roll_back()),
-            ServiceChange::Stop => self.stop(),
-            ServiceChange::Start => Ok(ChangeCheck::default()),
-        };
-        let mut check = checked.unwrap_or_else(|obstacle| ChangeCheck {
-            refusal: Some(obstacle),
-            ..ChangeCheck::default()
-        });
-        if let Some(wanted) = change.started_spec(self.service) {
-            if *change != ServiceChange::Start {
-                // `second_writer` has reported the runs.
-                writers.retain(|other| !is_run_of(other.name(), name(self.service)));
+impl Reviewed for ServicePlan {
+    fn problems(&self) -> &[StackProblem] {
+        &self.storage.problems
+    }
+}
+
+impl ServicePlan {
+    pub fn new(service: &Service, change: &ServiceChange, facts: &StorageFacts) -> Self {
+        let name = service.name().to_owned();
+        let asked = change.applied_to(service);
+        let mut wanted = BTreeMap::from([(name.clone(), asked.clone())]);
+        let purpose = if *change == ServiceChange::RollBack {
+            // Swarm restores the whole previous specification, in the order of its rollback policy.
+            for spec in wanted.values_mut() {
+                spec.set_update_order(asked.rollback_order());
             }
-            let risks = start_check::risks(spec, wanted, &writers).into_iter();
-            check.add(risks.map(StartRisk::into_risk));
-        }
-        check
-    }
-
-    fn scale(&self, replicas: u64) -> Result<ChangeCheck, Obstacle> {
-        let name = name(self.service);
-        let spec = self.service.spec();
-        // Scaling to 0 repairs a job to which plain Docker has given replicas. It never pauses the schedule.
-        let is_repair = replicas == 0 && spec.replicas() > Some(0);
-        if spec.is_job_template() && !is_repair {
-            return Err(scheduled_job(name, "scaled"));
-        }
-        if Replicas::of_spec(spec).is_none() {
-            return Err(match spec.mode().get("Global") {
-                Some(_) => Obstacle::new(
-                    format!(
-                        "{name} cannot be scaled: a global service runs one task on every node"
-                    ),
-                    "Change its `deploy.mode` or its placement constraints in the Compose file.",
-                ),
-                None => Obstacle::new(
-                    format!("{name} cannot be scaled: it is a job"),
-                    format!("To run it again, use `swarmer restart {name}`."),
-                ),
-            });
-        }
-        if is_finished(spec) && replicas > 0 {
-            return Err(Obstacle::new(
-                format!(
-                    "{name} cannot be scaled: its command has finished, and would be repeated forever"
-                ),
-                format!("To run it once more, use `swarmer run {name}`."),
-            ));
-        }
-        let fits = |node: &Node| self.is_usable(node) && node.qualifies(spec);
-        let mut check = ChangeCheck {
-            has_no_node: replicas > 0 && !self.nodes.iter().any(fits),
-            ..ChangeCheck::default()
-        };
-        check.add(self.second_writer(spec, replicas));
-        Ok(check)
-    }
-
-    fn restart(&self) -> Result<ChangeCheck, Obstacle> {
-        let name = name(self.service);
-        let spec = self.service.spec();
-        if spec.is_job_template() {
-            return Err(scheduled_job(name, "restarted"));
-        }
-        if let Some(obstacle) = nothing_to_restart(self.service, name) {
-            return Err(obstacle);
-        }
-        if let Some(problem) = self.stranded_data() {
-            return Err(Obstacle::new(
-                format!("{name} was not restarted: it {problem}"),
-                format!("Run `swarmer ps {name}` and `swarmer status` to see that node."),
-            ));
-        }
-        Ok(self.replace_tasks(spec, "UpdateConfig"))
-    }
-
-    /// A stop has the risks of a restart, because the next start creates new tasks.
-    fn stop(&self) -> Result<ChangeCheck, Obstacle> {
-        let spec = self.service.spec();
-        match unstoppable(spec) {
-            Some(obstacle) => Err(obstacle),
-            None => Ok(ChangeCheck {
-                start_first_risk: None,
-                ..self.replace_tasks(spec, "UpdateConfig")
-            }),
-        }
-    }
-
-    /// Swarm restores the whole previous specification, with its replica count and its rollback policy.
-    fn roll_back(&self) -> ChangeCheck {
-        let spec = self.service.spec();
-        let previous = self.service.previous_spec();
-        let mut check = if spec.template() == previous.template() {
-            ChangeCheck::default()
+            storage::keep_additions(&mut wanted, Purpose::Rollback, facts);
+            Purpose::Rollback
         } else {
-            self.replace_tasks(previous, "RollbackConfig")
+            Purpose::Operation
         };
-        let replicas = Replicas::of_spec(previous).map_or(0, |replicas| replicas.asked);
-        check.add(self.second_writer(previous, replicas));
-        check
-    }
-
-    /// The risk of running `spec` with this many replicas.
-    fn second_writer(&self, spec: &Spec, replicas: u64) -> Option<Risk> {
-        let name = name(self.service);
-        let present = Replicas::of_service(self.service)?.asked;
-        let mut data = written_data(spec);
-        let has_run = self.run_tasks.iter().any(Task::is_running);
-        if has_run && present == 0 && replicas > 0 && !data.is_empty() {
-            let data = data.join(", ");
-            let what = format!("A `swarmer run` of {name} is still using {data}.");
-            return Some(Risk::new(ProblemCode::WriterAdded, what));
-        }
-        // A template such as `{{.Task.Slot}}` gives each replica its own volume.
-        data.retain(|source| !(source.contains("{{") && source.contains(".Task.")));
-        if data.is_empty() || replicas < 2 || present >= 2 {
-            return None;
-        }
-        let mut risk = format!(
-            "{replicas} replicas of {name} would write to {} at the same time. That corrupts most databases.",
-            data.join(", ")
+        let is_replaced = asked.differs_in_tasks(service.spec());
+        let mut storage = storage::plan(
+            &Change {
+                stack: asked.stack().unwrap_or_default().to_owned(),
+                purpose,
+                services: wanted,
+                written: [name.clone()].into(),
+                replaced: BTreeSet::from_iter(is_replaced.then(|| name.clone())),
+                ..Change::default()
+            },
+            facts,
         );
-        let volumes = ServiceVolumes::of(name, spec);
-        if volumes.pins.is_empty() && !volumes.writes.is_empty() {
-            risk.push_str(" A replica on another node would get separate, empty data.");
-        }
-        Some(Risk::new(ProblemCode::WriterAdded, risk))
-    }
-
-    /// The risks of replacing the service's tasks with tasks of `spec`. `policy` is the field with the update order.
-    fn replace_tasks(&self, spec: &Spec, policy: &str) -> ChangeCheck {
-        let name = name(self.service);
-        let data = written_data(spec);
-        let volumes = ServiceVolumes::of(name, spec);
-        if data.is_empty() || volumes.replicas == Some(0) {
-            return ChangeCheck::default();
-        }
-        let may_move = volumes.replicas == Some(1)
-            && self.usable_nodes().count() > 1
-            && volumes.pins.is_empty()
-            && !names_node(&volumes);
-        let unpinned = volumes.writes.first().filter(|_| may_move).map(|volume| {
-            format!("The volume {volume} is not pinned, so {name} may start on another node without its data. `swarmer volume pin {volume}` prevents that.")
+        let refusal = change.obstacle(service).or_else(|| {
+            // A restart that can start no task has no use, so its risk cannot be accepted.
+            let is_futile = |problem: &&StackProblem| {
+                problem.fails
+                    || problem.code == ProblemCode::DataStranded
+                        && *change == ServiceChange::Restart
+            };
+            let what = &storage.problems.iter().find(is_futile)?.what;
+            Some(Obstacle::new(format!("{name} was not changed"), what))
         });
-        let stranded = self
-            .stranded_data()
-            .map(|problem| Risk::new(ProblemCode::DataStranded, format!("{name} {problem}.")));
-        let mut check = ChangeCheck::default();
-        check.add(stranded);
-        check.add(unpinned.map(|what| Risk::new(ProblemCode::DataNotPinned, what)));
-        check.start_first_risk = (spec[policy]["Order"] == "start-first").then(|| {
+        if let Some(Obstacle { problem, next }) = &refusal {
+            let what = format!("{problem}. {next}");
+            storage.problems = vec![StackProblem::failure(ProblemCode::ServiceRejected, what)];
+        }
+        let mut nodes = facts.swarm.nodes.iter();
+        Self {
+            has_no_node: matches!(change, ServiceChange::Replicas(1..))
+                && !nodes.any(|node| facts.is_usable(node) && node.qualifies(&asked)),
+            name,
+            change: change.clone(),
+            storage,
+            refusal,
+            asked,
+        }
+    }
+
+    /// What the API shows of the plan.
+    pub fn check(&self) -> ChangeCheck {
+        let risks = self.problems().iter().filter(|problem| problem.is_risk);
+        let (order, others): (Vec<_>, Vec<_>) =
+            risks.partition(|risk| risk.subject.as_deref() == Some(START_FIRST));
+        ChangeCheck {
+            refusal: self.refusal.clone(),
+            risks: others.iter().map(|risk| risk.what.clone()).collect(),
+            risk_codes: others.iter().map(|risk| risk.code.clone()).collect(),
+            start_first_risk: order.first().map(|risk| risk.what.clone()),
+            has_no_node: self.has_no_node,
+            warnings: Some(Vec::new()),
+        }
+    }
+
+    /// The specification to write, with the plan's volumes and constraints. Others may have changed `service` since
+    /// it was planned.
+    pub fn applied_to(&self, service: &Service) -> Spec {
+        let mut spec = self.change.applied_to(service);
+        let planned = self.storage.services.get(&self.name).unwrap_or(&self.asked);
+        if let Some(mounts) = planned
+            .pointer(MOUNTS)
+            .filter(|mounts| Some(*mounts) != self.asked.pointer(MOUNTS))
+        {
+            spec["TaskTemplate"]["ContainerSpec"]["Mounts"] = mounts.clone();
+        }
+        let kept = spec
+            .constraints()
+            .filter(|text| planned.has_constraint(text) || !self.asked.has_constraint(text));
+        let added = planned
+            .constraints()
+            .filter(|text| !self.asked.has_constraint(text) && !spec.has_constraint(text));
+        let constraints: Vec<String> = kept.chain(added).map(str::to_owned).collect();
+        if !spec
+            .constraints()
+            .eq(constraints.iter().map(String::as_str))
+        {
+            spec.set_constraints(constraints);
+        }
+        spec
+    }
+}
+
+fn unscalable(spec: &Spec, replicas: u64) -> Option<Obstacle> {
+    let name = spec.name();
+    // Scaling to 0 repairs a job to which plain Docker has given replicas. It never pauses the schedule.
+    let is_repair = replicas == 0 && spec.replicas() > Some(0);
+    if spec.is_job_template() && !is_repair {
+        Some(scheduled_job(name, "scaled"))
+    } else if spec.is_global() {
+        Some(Obstacle::new(
+            format!("{name} cannot be scaled: a global service runs one task on every node"),
+            "Change its `deploy.mode` or its placement constraints in the Compose file.",
+        ))
+    } else if Replicas::of_spec(spec).is_none() {
+        Some(Obstacle::new(
+            format!("{name} cannot be scaled: it is a job"),
+            format!("To run it again, use `swarmer restart {name}`."),
+        ))
+    } else if is_finished(spec) && replicas > 0 {
+        Some(Obstacle::new(
             format!(
-                "{name} has the update order start-first, so its old and its new container would write to {} at the same time. That corrupts most databases.",
-                data.join(", ")
-            )
-        });
-        check
-    }
-
-    fn is_usable(&self, node: &Node) -> bool {
-        node.is_active() && (self.is_reachable)(node.id())
-    }
-
-    /// The IDs of the nodes that accept new tasks.
-    fn usable_nodes(&self) -> impl Iterator<Item = &str> {
-        self.nodes
-            .iter()
-            .filter(|node| self.is_usable(node))
-            .map(Node::id)
-    }
-
-    /// Describes data that a new task could not reach. The text lacks its subject, the service.
-    fn stranded_data(&self) -> Option<String> {
-        let data = written_data(self.service.spec());
-        let mut running = self
-            .tasks
-            .iter()
-            .filter(|task| task.is_running() && task.is_wanted);
-        let is_stranded = running.any(|task| self.usable_nodes().all(|id| id != task.node));
-        (is_stranded && !data.is_empty()).then(|| {
-            format!(
-                "writes to {} on a node that is unreachable or accepts no new tasks",
-                data.join(", ")
-            )
-        })
+                "{name} cannot be scaled: its command has finished, and would be repeated forever"
+            ),
+            format!("To run it once more, use `swarmer run {name}`."),
+        ))
+    } else {
+        None
     }
 }
 
@@ -341,15 +304,6 @@ fn scheduled_job(name: &str, act: &str) -> Obstacle {
             "To run it now, use `swarmer job run {name}`. To pause its schedule, use `swarmer job pause {name}`."
         ),
     )
-}
-
-/// Whether a constraint keeps the service on one node.
-pub(super) fn names_node(service: &ServiceVolumes) -> bool {
-    let mut equal = service
-        .constraints
-        .iter()
-        .filter_map(|constraint| constraint.split_once("=="));
-    equal.any(|(key, _)| matches!(key.trim(), "node.hostname" | "node.id"))
 }
 
 #[cfg(test)]

@@ -37,13 +37,13 @@ use serde_json::{Map, Value, json};
 use swarmer_core::model::UnixMillis;
 
 use super::Obstacle;
-use super::change_check::names_node;
 use super::selection::{name, stack};
-use super::task::{Task, written_data};
+use super::task::Task;
 use crate::access::containers::inherit_access;
 use crate::spec::json::{items, string};
 use crate::spec::node::find_node;
 use crate::spec::one_off::{DETACHED, RUN_LABEL, RUN_STACK_LABEL, SCHEDULED, is_run};
+use crate::spec::pins::names_a_host;
 use crate::spec::pins::{ServiceVolumes, constraint};
 use crate::spec::replicas::FAILOVER_LABEL;
 use crate::spec::stopped::NO_NODE;
@@ -101,7 +101,11 @@ impl Run<'_> {
     /// What the operator has to confirm: the service's own command would write to its data a second time.
     pub fn risk(&self) -> Option<String> {
         let name = name(self.service);
-        let data = written_data(self.service.spec());
+        let storage = self.service.spec().storage();
+        let data: Vec<String> = storage
+            .filter(|mount| !mount.source.is_per_task())
+            .map(|mount| mount.source.to_string())
+            .collect();
         let is_own_command =
             self.overrides.command.is_empty() && self.overrides.entrypoint.is_none();
         let is_risky =
@@ -310,7 +314,9 @@ impl Run<'_> {
                 ));
             }
             (None, Some(data))
-                if volume.is_some() && !self.is_single_node && !names_node(&service) =>
+                if volume.is_some()
+                    && !self.is_single_node
+                    && !service.constraints.iter().any(|text| names_a_host(text)) =>
             {
                 return Err(Obstacle::new(
                     format!(

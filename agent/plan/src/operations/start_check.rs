@@ -1,30 +1,10 @@
-//! Decides whether a service without tasks may start. `start`, `scale`, deploys, rollbacks and runs all use this check.
+//! Recognizes the services that have no tasks on purpose, and the changes that start them.
 
-use super::stop::second_writer;
 use crate::deploys::finished::is_finished;
-use crate::problem_code::ProblemCode;
-use crate::risks::Risk;
 use crate::spec::Spec;
 use crate::spec::stack::Stack;
 use crate::spec::stopped::{MISSING_DATA_LABEL, NOT_RESTORED};
 use crate::stacks::observation::Observation;
-
-/// Each risk has a sentence for the operator.
-#[derive(Debug, PartialEq, Eq)]
-pub enum StartRisk {
-    /// A restore has not brought back the service's data.
-    MissingData(String),
-    SecondWriter(String),
-}
-
-impl StartRisk {
-    pub fn into_risk(self) -> Risk {
-        match self {
-            Self::MissingData(what) => Risk::new(ProblemCode::DataMissing, what),
-            Self::SecondWriter(what) => Risk::new(ProblemCode::WriterAdded, what),
-        }
-    }
-}
 
 /// Whether the service is stopped or scaled to 0. Scheduled jobs and finished commands always have 0 replicas.
 pub fn is_idle(spec: &Spec) -> bool {
@@ -59,15 +39,6 @@ pub fn missing_data(present: &Spec) -> Option<String> {
 /// Whether replacing the `present` specification with the `wanted` one starts the service.
 pub fn starts(present: &Spec, wanted: &Spec) -> bool {
     is_idle(present) && wanted.is_object() && !is_idle(wanted)
-}
-
-/// The risks of a start. `writers` has the specifications of the running services that write to the same data.
-pub fn risks(present: &Spec, wanted: &Spec, writers: &[Spec]) -> Vec<StartRisk> {
-    let missing = missing_data(present).map(StartRisk::MissingData);
-    let writers = writers
-        .iter()
-        .map(|other| StartRisk::SecondWriter(second_writer(wanted, other)));
-    missing.into_iter().chain(writers).collect()
 }
 
 /// Keeps the restore's label on the services that a deploy does not start, so that their start is checked later.
@@ -118,9 +89,9 @@ mod tests {
             // Plain Docker has started the service, and has left the label.
             (replicated(1), replicated(2), false),
         ] {
-            assert_eq!(risks(&present, Spec::from_json(&wanted), &[]), []);
+            assert_eq!(missing_data(&present), None);
             let present = marked(present);
-            let is_risk = starts(&present, &wanted) && risks(&present, &wanted, &[]).len() == 1;
+            let is_risk = starts(&present, &wanted) && missing_data(&present).is_some();
             assert_eq!(is_risk, expected, "{present} to {wanted}");
         }
     }

@@ -2,10 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::task::{Task, written_data};
-use crate::spec::Spec;
-use crate::spec::one_off::is_run_of;
-use crate::spec::pins::ServiceVolumes;
+use super::task::Task;
 
 /// For each service, the services that it depends on.
 pub type Dependencies = BTreeMap<String, BTreeSet<String>>;
@@ -53,37 +50,8 @@ impl StopProgress {
     }
 }
 
-/// The data that the `stopped` service would write to at the same time as `other`. That may be the service itself,
-/// whose previous container is still stopping.
-pub fn contested_data<'s>(stopped: &'s Spec, other: &Spec) -> Vec<&'s str> {
-    let name = stopped.name();
-    let other_name = other.name();
-    let volumes = ServiceVolumes::of(name, stopped);
-    let theirs = written_data(other);
-    let is_copy = other_name == name || is_run_of(other_name, name);
-    let is_exclusive = |data: &str| volumes.writes.contains(data) && !volumes.shared.contains(data);
-    let mut data = written_data(stopped);
-    data.retain(|data| theirs.contains(data) && (is_copy || is_exclusive(data)));
-    data
-}
-
-/// Describes what [`contested_data`] has found for a service that is running.
-pub fn second_writer(stopped: &Spec, other: &Spec) -> String {
-    let name = stopped.name();
-    let data = contested_data(stopped, other);
-    let writer = match other.name() {
-        other if other == name => "its previous container",
-        other => other,
-    };
-    format!(
-        "{name} would write to {} while {writer} is still running. That corrupts most databases.",
-        data.join(", ")
-    )
-}
-
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
 
     use super::*;
 
@@ -127,31 +95,6 @@ mod tests {
             }];
             let found = StopProgress::of(&tasks, |node| node != "dead");
             assert_eq!(found, expected, "{tasks:?}");
-        }
-    }
-
-    #[test]
-    fn only_a_second_writer_of_the_same_data_is_a_risk() {
-        let spec = |name: &str, mount: &str| {
-            let labels = json!({ "swarmer.shared": (mount == "shared").to_string() });
-            let mount = json!({
-                "Type": "volume", "Source": if mount == "other" { "other" } else { "data" },
-                "ReadOnly": mount == "ro", "VolumeOptions": { "Labels": labels },
-            });
-            json!({ "Name": name, "TaskTemplate": { "ContainerSpec": { "Mounts": [mount] } } })
-        };
-        for (own, other, theirs, expected) in [
-            ("rw", "db", "rw", true),
-            ("rw", "db2", "rw", true),
-            ("rw", "db2", "ro", false),
-            ("rw", "db2", "other", false),
-            ("ro", "db2", "rw", false),
-            ("shared", "db2", "shared", false),
-            ("shared", "db-run-0123456789ab", "shared", true),
-        ] {
-            let found =
-                !contested_data(&Spec(spec("db", own)), &Spec(spec(other, theirs))).is_empty();
-            assert_eq!(found, expected, "{own} {other} {theirs}");
         }
     }
 }

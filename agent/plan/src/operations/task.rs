@@ -4,9 +4,7 @@ use swarmer_core::model::UnixMillis;
 
 use super::Obstacle;
 use crate::spec;
-use crate::spec::Spec;
 use crate::spec::task::TaskState;
-use crate::spec::views::MountView;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Task {
@@ -112,15 +110,6 @@ pub fn choose_replica<'t>(
             format!("Run `swarmer ps {service}` to see its tasks, or `swarmer logs {service}` to see their output."),
         )
     })
-}
-
-/// The named volumes and the host directories that a service's containers may write to, except for caches.
-pub fn written_data(spec: &Spec) -> Vec<&str> {
-    spec.mounts()
-        .filter(|mount| mount.writes_data())
-        .map(MountView::source)
-        .filter(|source| !source.is_empty() && !source.ends_with(".sock"))
-        .collect()
 }
 
 #[cfg(test)]

@@ -23,6 +23,7 @@ use serde_json::Value;
 pub use self::cluster::{Cluster, NodeVolume, Object};
 pub use self::images::{ImageCheck, is_in_another_registry, repository, without_digest};
 pub use self::owners::{Admission, OWNERS, Owners};
+pub(crate) use self::resources::places;
 pub use self::resources::{Kind, Resource};
 pub use self::service_names::{limit_route_tags, limit_service_names};
 pub use self::specs::host_access;

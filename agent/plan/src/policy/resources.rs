@@ -325,3 +325,11 @@ fn as_service(spec: &Spec) -> SwarmService {
         ..SwarmService::default()
     }
 }
+
+/// The host names that a service asks for, each with its path if it has one.
+pub(crate) fn places(spec: &Spec) -> Vec<String> {
+    let hosts = claims(spec)
+        .into_iter()
+        .filter(|claim| claim.0 == Kind::Host);
+    hosts.map(|claim| claim.1).collect()
+}

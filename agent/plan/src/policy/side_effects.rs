@@ -1,8 +1,7 @@
-//! Finds two effects of a deploy that its file does not show: a host name ends, or a name becomes ambiguous.
+//! Finds the names that a deploy makes ambiguous, which its file does not show.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::resources::{Kind, claims};
 use crate::problem_code::ProblemCode;
 use crate::spec::labels::STACK_LABEL;
 use crate::spec::stack::Stack;
@@ -10,22 +9,16 @@ use crate::spec::{Service, Spec};
 use crate::stacks::stack_changes::StackProblem;
 
 /// `services` are those of the Swarm, with the names of their networks.
-pub fn side_effects(stack: &Stack, services: &[Service]) -> Vec<StackProblem> {
+pub fn ambiguous_names(stack: &Stack, services: &[Service]) -> Vec<StackProblem> {
     let before: Vec<&Spec> = services
         .iter()
         .map(Service::spec)
         .filter(|spec| spec.has_label(STACK_LABEL))
         .collect();
-    let (replaced, mut after): (Vec<&Spec>, Vec<&Spec>) = before
-        .iter()
-        .partition(|spec| stack.services.contains_key(spec.name()));
+    let mut after = before.clone();
+    after.retain(|spec| !stack.services.contains_key(spec.name()));
     after.extend(stack.services.values());
-    let served = BTreeSet::from_iter(stack.services.values().flat_map(hosts));
     let mut problems = Vec::new();
-    for spec in replaced {
-        let name = spec.name();
-        problems.extend(hosts(spec).difference(&served).map(|host| StackProblem::warning(ProblemCode::HostDropped, format!("{name} stops serving {host}. To add a host name, list the old one too. For a separate stack, add --name")).of_service(name)));
-    }
     for (alias, other) in &ambiguous(&stack.name, &after) - &ambiguous(&stack.name, &before) {
         let problem = StackProblem::warning(
             ProblemCode::NameAmbiguous,
@@ -40,15 +33,6 @@ pub fn side_effects(stack: &Stack, services: &[Service]) -> Vec<StackProblem> {
         });
     }
     problems
-}
-
-fn hosts(spec: &Spec) -> BTreeSet<String> {
-    let routes = claims(spec)
-        .into_iter()
-        .filter(|claim| claim.0 == Kind::Host);
-    routes
-        .map(|claim| claim.1.split('/').next().unwrap_or_default().to_owned())
-        .collect()
 }
 
 /// The names that some service resolves to this stack and to another one, each with that other stack.
@@ -114,7 +98,7 @@ mod tests {
             ..Stack::default()
         };
         let present = Vec::from_iter(present.iter().map(|spec| Service(json!({ "Spec": spec }))));
-        side_effects(&stack, &present)
+        ambiguous_names(&stack, &present)
             .into_iter()
             .map(|problem| problem.code)
             .collect()
@@ -132,15 +116,5 @@ mod tests {
         assert!(codes(&all[..1], &all[1..2]).is_empty());
         assert_eq!(codes(&all[..1], &all[1..]), [ProblemCode::NameAmbiguous]);
         assert!(codes(&all, &all[1..]).is_empty());
-    }
-
-    #[test]
-    fn a_host_name_may_be_joined_by_another_but_not_replaced() {
-        let web = |hosts| [spec("b_web", &[], hosts)];
-        assert_eq!(
-            codes(&web("a.example.com"), &web("b.example.com")),
-            [ProblemCode::HostDropped]
-        );
-        assert!(codes(&web("a.example.com"), &web("a.example.com b.example.com")).is_empty());
     }
 }

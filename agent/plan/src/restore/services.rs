@@ -26,6 +26,8 @@ pub struct StoppedService {
 /// Changes a service's specification for the restored Swarm, and returns why the service stays stopped, if it does.
 /// `restored` has the pinned volumes that have a backup. Their constraints keep a service waiting for them.
 pub fn prepare_service(spec: &mut Spec, restored: &BTreeSet<String>) -> Option<StoppedService> {
+    // The machines are lost, and the service is adopted wherever an operator starts it.
+    spec.set_machine(None);
     let service = ServiceVolumes::of(spec.name(), spec);
     // The restored Swarm would start an interrupted run of a scheduled job again.
     if crate::jobs::job_of(spec).is_some() {
@@ -111,7 +113,10 @@ fn missing_data(service: &ServiceVolumes, spec: &Spec, restored: &BTreeSet<Strin
             )),
         }
     });
-    let bound = spec.mounts().filter_map(bound_path);
+    let bound = spec
+        .mounts()
+        .filter(|mount| !mount.is_read_only())
+        .filter_map(bound_path);
     let paths = service.binds.iter().map(String::as_str).chain(bound);
     let paths = paths.map(|path| format!("it writes to the host path {path}"));
     let is_own =

@@ -13,7 +13,7 @@ use super::*;
 use crate::deploys::verdict::{VERDICTS, Verdict};
 use crate::deploys::{DEPLOYS, Deploy, History, Progress};
 use crate::offsite::OffsiteBackup;
-use crate::spec::{Service, Spec, Task};
+use crate::spec::{Spec, Task};
 use crate::volumes::{Backup, VOLUMES, Volume, VolumeJobKind, VolumeRequest, Volumes};
 
 const PIN: &str = "node.labels.volume.db == here";
@@ -67,8 +67,11 @@ fn a_service_stays_stopped_unless_the_backup_has_all_its_data() {
                 );
                 assert_eq!(spec["Mode"]["Replicated"]["Replicas"], 0);
                 assert_eq!(stopped.start, "docker service scale app=2");
-                let risks =
-                    |spec: &Spec| crate::operations::start_check::risks(spec, &before, &[]).len();
+                let risks = |spec: &Spec| {
+                    crate::operations::start_check::missing_data(spec)
+                        .iter()
+                        .len()
+                };
                 assert_eq!(risks(&spec), 1);
                 // The advised command leaves the label, which must not cause a question after a later stop.
                 spec["Mode"] = before["Mode"].clone();
@@ -115,7 +118,7 @@ fn a_backup_names_the_service_that_a_restore_would_leave_stopped() {
 
 #[test]
 fn a_stopped_service_gets_the_checks_of_a_running_one_and_its_start_asks() {
-    use crate::operations::change_check::{ServiceChange, ServiceState};
+    use crate::operations::change_check::{ServiceChange, ServicePlan};
 
     let unpinned = json!([{ "Type": "volume", "Source": "pages" }]);
     for mode in [
@@ -144,17 +147,9 @@ fn a_stopped_service_gets_the_checks_of_a_running_one_and_its_start_asks() {
                 &BTreeSet::new(),
             );
             let mut spec = stack.services.remove("app").unwrap();
-            let state = ServiceState {
-                service: &Service(json!({ "Spec": spec })),
-                tasks: &[],
-                run_tasks: &[],
-                nodes: &[],
-                is_reachable: &|_| true,
-            };
-            assert_eq!(
-                state.check(&ServiceChange::Start, Vec::new()).risks.len(),
-                usize::from(lacks_data)
-            );
+            let facts = crate::storage::tests::cluster(&[(&spec, &[])]);
+            let plan = ServicePlan::new(&facts.swarm.services[0], &ServiceChange::Start, &facts);
+            assert_eq!(plan.check().risks.len(), usize::from(lacks_data));
             spec.start();
             assert_eq!(spec, running);
         }

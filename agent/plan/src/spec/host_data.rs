@@ -4,7 +4,7 @@ use std::path::Path;
 
 use serde::{Deserialize, Serialize};
 
-use super::labels::{CACHE_LABEL, CACHE_PATHS_LABEL, SHARED_LABEL};
+use super::labels::{CACHE_LABEL, CACHE_PATHS_LABEL};
 use super::pins::ServiceVolumes;
 use super::views::MountView;
 use super::{Node, Spec};
@@ -56,8 +56,9 @@ impl HostData {
         let service = ServiceVolumes::of(spec.name(), spec);
         let fits = |node: &&Node| service.constraints.iter().all(|text| node.meets(text));
         Some(Self {
-            paths: paths.into_iter().map(str::to_owned).collect(),
-            host: spec.required_host().map(str::to_owned),
+            paths,
+            host: (spec.machine().map(|machine| machine.name))
+                .or(spec.required_host().map(str::to_owned)),
             may_move: service.replicas.is_some() && nodes.iter().filter(fits).count() > 1,
             service: service.name,
         })
@@ -75,44 +76,20 @@ impl Spec {
 
     /// Whether the mount at `target` has this label, or the service or its containers have it for that path.
     pub fn is_marked(&self, target: &str, label: &str) -> bool {
-        let is_labelled =
-            |mount: MountView| mount.target() == target && mount.label(label) == "true";
+        let is_labelled = |mount: MountView| {
+            Path::new(mount.target()) == Path::new(target) && mount.label(label) == "true"
+        };
         covers(self.label(label), target)
             || label == CACHE_LABEL && covers(self.label(CACHE_PATHS_LABEL), target)
             || covers(self.container().label(label), target)
             || self.mounts().any(is_labelled)
     }
 
-    /// The writable mounts that are marked neither as a cache nor as shared.
-    pub(crate) fn unmarked_mounts(&self) -> impl Iterator<Item = MountView<'_>> {
-        self.mounts().filter(|mount| {
-            let has_label = |label: &&str| self.is_marked(mount.target(), label);
-            !mount.is_read_only() && ![CACHE_LABEL, SHARED_LABEL].iter().any(has_label)
-        })
-    }
-
-    /// The host paths in which the service keeps data.
-    pub fn host_directories(&self) -> Vec<&str> {
-        self.unmarked_mounts()
-            .filter_map(|mount| match mount.kind() {
-                "bind" => Some(mount.source()),
-                _ => bound_path(mount),
-            })
-            .filter(|path| !belongs_to_node(path))
+    /// The host directories that are storage on one machine.
+    pub fn host_directories(&self) -> Vec<String> {
+        self.storage()
+            .filter_map(|mount| mount.local_directory().map(str::to_owned))
             .collect()
-    }
-
-    /// Whether the service keeps data in one of these host directories, or reads files in one.
-    pub fn uses_any_directory(&self, directories: &[impl AsRef<Path>]) -> bool {
-        self.mounts()
-            .filter(|mount| mount.kind() == "bind" && mount.is_read_only())
-            .map(MountView::source)
-            .chain(self.host_directories())
-            .any(|path| {
-                directories
-                    .iter()
-                    .any(|directory| Path::new(path).starts_with(directory))
-            })
     }
 }
 
@@ -123,15 +100,15 @@ pub fn covers(value: &str, target: &str) -> bool {
         .any(|word| word == "true" || word.starts_with('/') && Path::new(word) == Path::new(target))
 }
 
-/// The host path or device behind a writable volume of the local driver. Network shares are not on the host.
+/// The host path or device behind a volume of the local driver. Network shares are not on the host.
 pub(crate) fn bound_path(mount: MountView<'_>) -> Option<&str> {
     let device = mount.driver_options()["device"].as_str()?;
     let is_local = matches!(mount.driver(), "" | "local");
     let is_path = device.starts_with('/') && !device.starts_with("//");
-    (is_local && is_path && !mount.is_read_only()).then_some(device)
+    (is_local && is_path).then_some(device)
 }
 
-fn belongs_to_node(path: &str) -> bool {
+pub(super) fn belongs_to_node(path: &str) -> bool {
     let path = Path::new(path);
     path.extension()
         .is_some_and(|extension| extension == "sock" || extension == "socket")
@@ -141,6 +118,7 @@ fn belongs_to_node(path: &str) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use crate::spec::labels::SHARED_LABEL;
     use serde_json::json;
 
     use super::*;

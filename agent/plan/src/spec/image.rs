@@ -46,6 +46,11 @@ impl<'t> ImageRef<'t> {
     }
 }
 
+/// Where an image comes from, as Docker's file of logins calls it.
+pub fn registry_of(image: &str) -> &str {
+    ImageRef(image).host().unwrap_or("docker.io")
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -5,12 +5,13 @@ use std::collections::BTreeSet;
 use swarmer_core::model::UnixMillis;
 
 use crate::spec::json::string;
-use crate::spec::labels::{CACHE_LABEL, REPLICATE_LABEL, SHARED_LABEL};
+use crate::spec::labels::{CACHE_LABEL, REPLICATE_LABEL};
+use crate::spec::machine::Machine;
 use crate::spec::needs::Needs;
 use crate::spec::one_off::is_run;
 use crate::spec::stack::Stack;
+use crate::spec::storage::Source;
 use crate::spec::task::TaskState;
-use crate::spec::views::MountView;
 use crate::spec::{Service, Spec, Task, slow_stop};
 
 /// The value of the label on a volume's owner.
@@ -45,7 +46,7 @@ pub fn pinned_by(constraint: &str) -> Option<&str> {
 /// Whether a constraint names one node. The service could then not follow its volume to another node.
 pub(crate) fn names_a_host(constraint: &str) -> bool {
     let key = constraint.split_once("==").map(|(key, _)| key.trim());
-    matches!(key, Some("node.hostname" | "node.id"))
+    matches!(key, Some("node.hostname" | "node.id")) || Machine::of_constraint(constraint).is_some()
 }
 
 impl Spec {
@@ -63,42 +64,17 @@ impl Spec {
         }
     }
 
-    /// Whether a service writes to a volume that is no cache, or to a path of its node.
+    /// Whether a service has storage that outlives its tasks.
     pub fn has_data(&self) -> bool {
-        self.data_mounts().next().is_some()
+        self.storage()
+            .any(|mount| mount.source != Source::Anonymous)
     }
 
     /// Whether a service has data other than uploads and static files.
     pub fn may_have_database(&self) -> bool {
-        !self.data_mounts().all(holds_served_files)
+        self.storage()
+            .any(|mount| mount.source != Source::Anonymous && !mount.is_uploads())
     }
-
-    pub(crate) fn data_mounts(&self) -> impl Iterator<Item = MountView<'_>> {
-        self.mounts().filter(|mount| {
-            let source = mount.source();
-            let is_storage = !source.is_empty() && !source.ends_with(".sock");
-            is_storage && mount.writes_data()
-        })
-    }
-}
-
-/// Whether the name of a mount's directory is a usual one for uploads or static files.
-pub fn holds_served_files(mount: MountView) -> bool {
-    let name = mount
-        .target()
-        .trim_end_matches('/')
-        .rsplit('/')
-        .next()
-        .unwrap_or_default();
-    [
-        "assets",
-        "media",
-        "mediafiles",
-        "static",
-        "staticfiles",
-        "uploads",
-    ]
-    .contains(&name)
 }
 
 /// The state of a service's tasks.
@@ -154,8 +130,10 @@ pub struct ServiceVolumes {
     pub writes: BTreeSet<String>,
     /// The volumes in `mounts` whose content need not be kept.
     pub caches: BTreeSet<String>,
-    /// The volumes in `mounts` to which the Compose file gives several writers on purpose.
+    /// The volumes in `writes` that are shared storage even if no other service writes to them.
     pub shared: BTreeSet<String>,
+    /// The volumes in `writes` that are shared storage if another service of the file writes to them too.
+    pub shareable: BTreeSet<String>,
     /// The volumes in `mounts` whose label asks for replication.
     pub replicated: BTreeSet<String>,
     /// The host paths that the service may write to.
@@ -222,9 +200,16 @@ impl ServiceVolumes {
                 if labels[REPLICATE_LABEL] == "true" {
                     service.replicated.insert(source.to_owned());
                 }
-                if labels[SHARED_LABEL] == "true" {
-                    service.shared.insert(source.to_owned());
-                }
+            }
+        }
+        for mount in spec.storage() {
+            if let Source::Volume(volume) = &mount.source {
+                service
+                    .shared
+                    .extend(mount.is_shared(1).then(|| volume.clone()));
+                service
+                    .shareable
+                    .extend(mount.is_shared(2).then(|| volume.clone()));
             }
         }
         service
@@ -233,11 +218,6 @@ impl ServiceVolumes {
     /// Whether the service mounts the volume or has its constraint.
     pub fn uses(&self, volume: &str) -> bool {
         self.mounts.contains(volume) || self.pins.contains(volume)
-    }
-
-    /// A volume that the service writes to without being pinned to it.
-    pub(crate) fn unpinned_write(&self) -> Option<&String> {
-        self.writes.difference(&self.pins).next()
     }
 }
 
@@ -259,34 +239,52 @@ pub fn groups<'a>(
 
 /// Describes in sentences how these services endanger a pinned volume's data.
 pub fn misuse(volume: &str, services: &[ServiceVolumes]) -> Vec<String> {
-    let mut found = Vec::new();
-    let mut writers = Vec::new();
-    let is_user =
-        |service: &&ServiceVolumes| service.mounts.contains(volume) && !is_run(&service.name);
-    for service in services.iter().filter(is_user) {
-        let name = service.name.as_str();
-        if !service.pins.contains(volume) {
-            let pin = constraint(volume);
+    let users = || {
+        let all = services.iter();
+        all.filter(|service| service.mounts.contains(volume) && !is_run(&service.name))
+    };
+    let pin = constraint(volume);
+    let mut found: Vec<String> = users()
+        .filter(|service| !service.pins.contains(volume))
+        .map(|ServiceVolumes { name, .. }| format!("{name} mounts {volume} without the constraint `{pin}`, so it may start with an empty volume"))
+        .collect();
+    let writers = || users().filter(|service| service.writes.contains(volume) && !service.is_job);
+    let is_shared = |service: &ServiceVolumes| {
+        let in_file =
+            writers().filter(|other| other.stack.is_some() && other.stack == service.stack);
+        service.shared.contains(volume) || service.shareable.contains(volume) && in_file.count() > 1
+    };
+    let exclusive: Vec<&ServiceVolumes> = writers()
+        .filter(|service| {
+            service.pins.contains(volume) && service.replicas != Some(0) && !is_shared(service)
+        })
+        .collect();
+    for ServiceVolumes {
+        name,
+        replicas,
+        starts_first,
+        ..
+    } in &exclusive
+    {
+        if let Some(count @ 2..) = replicas {
+            found.push(format!("{count} replicas of {name} write to {volume}"));
+        }
+        if *starts_first {
             found.push(format!(
-                "{name} mounts {volume} without the constraint `{pin}`, so it may start with an empty volume"
+                "{name} has the update order start-first, so two of its containers write to {volume} during an update"
             ));
-        } else if service.writes.contains(volume)
-            && !service.shared.contains(volume)
-            && service.replicas != Some(0)
-        {
-            writers.push(name);
-            if let Some(count @ 2..) = service.replicas {
-                found.push(format!("{count} replicas of {name} write to {volume}"));
-            }
-            if service.starts_first {
-                found.push(format!(
-                    "{name} has the update order start-first, so two of its containers write to {volume} during an update"
-                ));
-            }
         }
     }
-    if writers.len() > 1 {
-        found.push(format!("{} write to {volume}", writers.join(" and ")));
+    if let [first, others @ ..] = &exclusive[..]
+        && others
+            .iter()
+            .any(|other| other.stack.is_none() || other.stack != first.stack)
+    {
+        let names: Vec<&str> = exclusive
+            .iter()
+            .map(|service| service.name.as_str())
+            .collect();
+        found.push(format!("{} write to {volume}", names.join(" and ")));
     }
     found
 }

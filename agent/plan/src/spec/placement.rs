@@ -7,6 +7,7 @@ use serde_json::Value;
 use super::json::{items, string};
 use super::{Node, Spec};
 use crate::spec::address::network;
+use crate::spec::machine::Machine;
 use crate::spec::pins::pinned_by;
 
 impl Spec {
@@ -15,7 +16,8 @@ impl Spec {
         let mut wanted: Vec<&str> = self.constraints().collect();
         // The agents give a node that label when they see the service, and then the rest must fit that node.
         wanted.retain(|constraint| {
-            pinned_by(constraint).is_none() || nodes.iter().any(|node| node.meets(constraint))
+            pinned_by(constraint).is_none() && Machine::of_constraint(constraint).is_none()
+                || nodes.iter().any(|node| node.meets(constraint))
         });
         let is_met = nodes
             .iter()

@@ -187,7 +187,8 @@ impl<'s> Source<'s> {
         let quoted: Vec<String> = message.split('"').skip(1).map(str::to_owned).collect();
         for part in quoted {
             let is_secret = secrets.iter().any(|(key, secret)| {
-                secret.contains(&part) && !(is_command(key) && self.is_plain_name(&part, secret))
+                secret.contains(&part)
+                    && !(is_command(key) && self.is_plain_name(&part, key, secret))
             });
             if is_secret && part.contains(char::is_alphanumeric) {
                 message = message.replace(&format!("\"{part}\""), HIDDEN);
@@ -198,12 +199,17 @@ impl<'s> Source<'s> {
 
     /// Whether a part of a script is a name, such as a table's. A script is masked for a variable or a credential in
     /// it, and not for its other words.
-    fn is_plain_name(&self, part: &str, script: &str) -> bool {
+    fn is_plain_name(&self, part: &str, key: &[String], script: &str) -> bool {
         let is_name = |c: char| c.is_ascii_lowercase() || c == '_' || c == '.';
         let variables = self.stack.iter().flat_map(|stack| &stack.other_variables);
         let mut values = variables.filter_map(|(_, value)| value.as_deref());
         let mut statements = script.split(['\n', ';']);
-        part.chars().all(is_name)
+        // A stack file's variables are not stored, so any word may be one of their values.
+        let knows_values = self
+            .stack
+            .is_some_and(|stack| !stack.other_variables.is_empty());
+        (knows_values || self.origin(key, script) != Origin::Secret)
+            && part.chars().all(is_name)
             && !values.any(|value| value.contains(part))
             && !statements.any(|text| text.contains(part) && is_credential("", text))
     }

@@ -11,8 +11,6 @@ use crate::problem_code::ProblemCode;
 use crate::spec::checksum::checksum;
 use crate::spec::json::{entries, items, string};
 use crate::spec::labels::STACK_LABEL;
-use crate::spec::one_off::is_run;
-use crate::spec::pins::ServiceVolumes;
 use crate::spec::stack::Stack;
 use crate::spec::views::{MountView, NetworkView};
 use crate::spec::{Service, Spec};
@@ -206,35 +204,6 @@ pub fn volume_problems(
         ));
         if !problems.contains(&problem) {
             problems.push(problem);
-        }
-    }
-    problems
-}
-
-/// Finds the local volumes to which a service of this stack would begin to write beside a service of another one.
-pub fn other_writers(stack: &Stack, services: &[Service]) -> Vec<StackProblem> {
-    let present: Vec<_> = services
-        .iter()
-        .map(Service::spec)
-        .map(|spec| ServiceVolumes::of(spec.name(), spec))
-        .collect();
-    let (own, others): (Vec<_>, Vec<_>) = present
-        .iter()
-        .partition(|service| service.stack.as_ref() == Some(&stack.name));
-    let mut problems = Vec::new();
-    for (name, spec) in &stack.services {
-        let writes = ServiceVolumes::of(name, spec).writes;
-        for volume in writes
-            .iter()
-            .filter(|volume| !own.iter().any(|service| service.writes.contains(*volume)))
-        {
-            let mut writers = others
-                .iter()
-                .filter(|service| !is_run(&service.name) && service.writes.contains(volume));
-            problems.extend(writers.next().map(|other| StackProblem::warning(ProblemCode::VolumeOfOtherStack, format!(
-                "{name} would write to volume {volume}, which {} uses too. Two writers corrupt most databases: remove the volume's fixed `name:`, or put a variable into it",
-                other.name
-            ))));
         }
     }
     problems

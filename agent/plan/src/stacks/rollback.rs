@@ -5,14 +5,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use swarmer_core::model::list;
-
-use crate::problem_code::ProblemCode;
 use crate::spec::Spec;
 use crate::spec::stack::Stack;
 use crate::spec::stopped::MISSING_DATA_LABEL;
 use crate::spec::views::MountView;
-use crate::stacks::stack_changes::{Act, StackProblem, service_changes};
+use crate::stacks::stack_changes::{Act, service_changes};
 
 /// The services that end by themselves, and whose effects a rollback neither undoes nor repeats.
 pub fn jobs(stack: &Stack) -> BTreeSet<String> {
@@ -58,41 +55,6 @@ pub fn irreversible(stack: &Stack, written: &[&str]) -> Vec<String> {
         }
     }
     irreversible.into_iter().collect()
-}
-
-/// The risk that a rollback exchanges the data in use for older data: in one service, or by replacing a service
-/// with another. `present`: the specifications that ran last, by name.
-pub fn abandoned_data(target: &Stack, present: &BTreeMap<String, Spec>) -> Option<StackProblem> {
-    fn data(spec: Option<&Spec>) -> BTreeSet<&str> {
-        spec.into_iter()
-            .flat_map(Spec::data_mounts)
-            .map(MountView::source)
-            .collect()
-    }
-    let mut exchanges = Vec::new();
-    let mut coming = BTreeSet::new();
-    let mut going = BTreeSet::new();
-    for name in BTreeSet::from_iter(target.services.keys().chain(present.keys())) {
-        let then = data(target.services.get(name));
-        let now = data(present.get(name));
-        let older = &then - &now;
-        let newer = &now - &then;
-        coming.extend(older.iter().copied());
-        going.extend(newer.iter().copied());
-        exchanges.push((older, newer));
-    }
-    exchanges.push((&coming - &going, &going - &coming));
-    exchanges.retain(|(older, newer)| !older.is_empty() && !newer.is_empty());
-    let older = BTreeSet::from_iter(exchanges.iter().flat_map(|(older, _)| older).copied());
-    let newer = BTreeSet::from_iter(exchanges.iter().flat_map(|(_, newer)| newer).copied());
-    (!older.is_empty()).then(|| {
-        let what = format!(
-            "This rollback returns to the older data in {}, which lacks everything that was written to {}. To keep the present data, deploy the earlier version with the present volumes instead.",
-            list(&Vec::from_iter(older)),
-            list(&Vec::from_iter(newer))
-        );
-        StackProblem::warning(ProblemCode::VolumeAbandoned, what)
-    })
 }
 
 /// Makes an earlier stack fit what runs now, and says what stays. `present`: the stack's services, by name.
@@ -173,36 +135,6 @@ mod tests {
             let none = BTreeSet::new();
             as_today(&mut stack, &with(json!(count)), &none, &none);
             assert_eq!(stack.services, with(json!(count)));
-        }
-    }
-
-    #[test]
-    fn only_an_exchange_of_data_is_a_risk() {
-        let services = |text: &str| -> BTreeMap<String, Spec> {
-            let pairs = text.split(' ').filter_map(|pair| pair.split_once('='));
-            let specs = pairs.map(|(name, volume)| {
-                let mounts = json!([{ "Type": "volume", "Source": volume }]);
-                let spec =
-                    Spec(json!({ "TaskTemplate": { "ContainerSpec": { "Mounts": mounts } } }));
-                (name.to_owned(), spec)
-            });
-            specs.collect()
-        };
-        for (then, now, is_risk) in [
-            ("db=old", "db=old", false),
-            ("db=old", "db=new", true),
-            ("db=old", "postgres=new", true),
-            ("db=old", "postgres=old", false),
-            ("db=old", "db=new archive=old", true),
-            ("db=old", "db=old queue=new", false),
-            ("db=old queue=other", "db=old", false),
-        ] {
-            let target = Stack {
-                services: services(then),
-                ..Stack::default()
-            };
-            let risk = abandoned_data(&target, &services(now));
-            assert_eq!(risk.is_some(), is_risk, "{now} back to {then}");
         }
     }
 

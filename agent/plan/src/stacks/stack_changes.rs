@@ -11,10 +11,13 @@ use std::time::Duration;
 
 use facts::{Fact, facts};
 use serde::{Deserialize, Serialize};
+use serde_json::Value;
 
 use crate::problem_code::ProblemCode;
 use crate::spec::Spec;
+use crate::spec::json::items_mut;
 use crate::spec::json::string;
+use crate::spec::labels::SHARED_LABEL;
 
 pub use problem::StackProblem;
 
@@ -78,6 +81,12 @@ pub struct StackPlan {
 }
 
 impl StackPlan {
+    #[must_use]
+    pub fn with_problems(mut self, problems: impl IntoIterator<Item = StackProblem>) -> Self {
+        self.problems.extend(problems);
+        self
+    }
+
     /// The names of the services that the plan removes.
     pub fn removed(&self) -> Vec<&str> {
         let removed = self.services.iter().filter(|one| one.act == Act::Remove);
@@ -208,7 +217,7 @@ pub fn service_changes(name: &str, present: Option<&Spec>, wanted: &Spec) -> Ser
     if present.is_some_and(has_lost_start_interval) {
         new.retain(|key, _| *key != ["healthcheck", "start_interval"]);
     }
-    let old = present.map_or_default(facts);
+    let old = present.map_or_default(|present| facts(&without_dropped_sharing(present, wanted)));
     let mut changes = Vec::new();
     for key in old.keys().chain(new.keys()).collect::<BTreeSet<_>>() {
         let old = old.get(key);
@@ -236,6 +245,23 @@ fn has_lost_start_interval(spec: &Spec) -> bool {
     let check = spec.container().health_check();
     let period = Duration::from_nanos(check["StartPeriod"].as_u64().unwrap_or(0));
     period >= Duration::from_mins(30) && check["StartInterval"].is_null()
+}
+
+/// A volume that is no longer shared keeps its label until the task is replaced anyway. Version 0.8.0 gave the label
+/// even to the volume of a database and its job, and an upgrade must not restart that database.
+fn without_dropped_sharing(present: &Spec, wanted: &Spec) -> Spec {
+    let mut spec = present.clone();
+    for mount in items_mut(spec.pointer_mut("/TaskTemplate/ContainerSpec/Mounts")) {
+        let mut own = wanted
+            .mounts()
+            .filter(|own| mount["Source"] == own.source());
+        if own.all(|own| !own.has_label(SHARED_LABEL))
+            && let Some(Value::Object(labels)) = mount.pointer_mut("/VolumeOptions/Labels")
+        {
+            labels.remove(SHARED_LABEL);
+        }
+    }
+    spec
 }
 
 /// Returns a key's facts in one specification. If only the `other` specification has the key, its default applies.

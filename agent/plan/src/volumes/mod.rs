@@ -5,7 +5,7 @@
 
 mod adoption;
 pub mod after_pause;
-mod anonymous;
+
 mod awaited;
 mod backup_retention;
 mod backup_schedule;
@@ -13,12 +13,11 @@ mod backup_state;
 mod backup_verification;
 mod compose;
 mod copied;
-mod default_pins;
+
 mod directory_check;
 mod enforcement;
 mod holdings;
-mod host_holds;
-mod host_record;
+
 mod idle;
 mod import;
 pub mod left_behind;
@@ -35,8 +34,7 @@ mod restores;
 mod rollback;
 mod scheduler;
 mod separate_restore;
-mod stack_file_risks;
-mod stack_pins;
+
 mod stacks;
 pub mod start_guard;
 mod summary;
@@ -59,10 +57,7 @@ mod tests;
 
 pub use adoption::{adopt, adoption_refusal};
 pub use after_pause::{AfterPause, after_pause};
-pub use anonymous::{
-    GeneratedVolumes, ImageVolumes, anonymous_volume_problems, declared_volumes, images_to_inspect,
-    lost_with_task,
-};
+
 pub use awaited::AwaitedRestore;
 pub use backup_retention::{
     BackupSize, PRUNE_EVERY, RETENTION, Retention, RetentionSettings, Shrinkage, kept, kept_or_held,
@@ -74,12 +69,11 @@ pub use backup_state::{
 pub use backup_verification::{REPAIR_EVERY, Slice, Verification};
 pub use compose::{missing_pins, warnings, with_pins};
 pub use copied::{COPIED_VOLUMES, CopiedDirectory};
-pub use default_pins::{ambiguous_pins, label_caches};
+
 pub use directory_check::{Directory, DirectoryCheck, DirectoryRequest, StoppedTask, Verdict};
 pub use enforcement::{Review, review};
 pub use holdings::{Holding, Holdings, ImmovableMount, VOLUMES_ANONYMOUS};
-pub use host_holds::{HostHolds, due_holds, hold_on};
-pub use host_record::{HOST_DIRECTORIES, HostDirectories};
+
 pub use idle::{IdleRound, RecordIndexes};
 pub use import::{ImportPosition, check_unused, import_target};
 pub use left_behind::{LeftBehind, left_behind};
@@ -97,8 +91,7 @@ pub use restores::{RESTORES, Restores, UndoPoint, UndoState};
 pub use rollback::BackupCounter;
 pub use scheduler::{Job, Next, backup_that_delays_start, next};
 pub use separate_restore::{RestorePlan, RestoreProgress, SeparateRestore, check_separate_name};
-pub use stack_file_risks::{added_writers, replaced_data};
-pub use stack_pins::StackPins;
+
 pub use stacks::joins_backup;
 pub use summary::{Summary, VOLUMES_PINNED, backup_group, backup_health, pinned, refresh_pinned};
 pub use undone_jobs::undone_jobs;

@@ -3,10 +3,10 @@ use swarmer_core::model::{NodeId, UnixMillis};
 
 use super::*;
 use crate::spec::pins::ServiceVolumes;
-use crate::spec::stack::Stack;
 use crate::spec::{Service, Spec, Task};
 use crate::stacks::observation::Observation;
 use crate::stacks::stack_changes::{Act, StackPlan, service_changes};
+use crate::storage::{self, Change, Purpose, StorageFacts};
 
 const W1: NodeId = NodeId::from_u128(1);
 const W2: NodeId = NodeId::from_u128(2);
@@ -117,8 +117,11 @@ impl World {
 
     /// Plans `file` over the `present` specification. Returns the plan, and whether the service is pinned.
     fn deploy(&self, present: Option<Spec>, file: Spec, is_rollback: bool) -> (StackPlan, bool) {
-        let task =
-            |node| Task(json!({ "ServiceID": "1", "NodeID": node, "DesiredState": "running" }));
+        let task = |node| {
+            Task(
+                json!({ "ServiceID": "1", "NodeID": node, "DesiredState": "running", "Status": { "State": "running" } }),
+            )
+        };
         let observation = Observation {
             services: present
                 .iter()
@@ -131,28 +134,51 @@ impl World {
                 .filter_map(|node| Some(node["ID"].as_str()?.to_owned()))
                 .collect(),
         };
-        let pins = StackPins {
-            volumes: &self.volumes,
-            pins: &self.pins,
-            present: &observation,
+        let facts = StorageFacts {
+            swarm: observation,
+            members: (self.nodes.iter())
+                .map(|node| (node.id, node.swarm_id().to_owned()))
+                .collect(),
+            volumes: self.volumes.clone(),
+            pins: self.pins.clone(),
+            ..StorageFacts::default()
         };
-        let mut stack = Stack {
-            services: [("shop".to_owned(), file)].into(),
-            ..Stack::default()
+        let purpose = if is_rollback {
+            Purpose::Rollback
+        } else {
+            Purpose::Release
         };
-        pins.before_plan(&mut stack, is_rollback);
-        let mut plan = StackPlan {
+        let mut services = [("shop".to_owned(), file)].into();
+        storage::keep_additions(&mut services, purpose, &facts);
+        let changes = service_changes("shop", present.as_ref(), &services["shop"]);
+        let change = Change {
+            purpose,
+            services,
+            written: changes
+                .is_written()
+                .then(|| "shop".to_owned())
+                .into_iter()
+                .collect(),
+            replaced: changes
+                .restarts_tasks()
+                .then(|| "shop".to_owned())
+                .into_iter()
+                .collect(),
+            ..Change::default()
+        };
+        let planned = storage::plan(&change, &facts);
+        let plan = StackPlan {
             services: vec![service_changes(
                 "shop",
                 present.as_ref(),
-                &stack.services["shop"],
+                &planned.services["shop"],
             )],
+            problems: planned.problems,
             ..StackPlan::default()
         };
-        pins.after_plan(&mut stack, &mut plan);
         (
             plan,
-            ServiceVolumes::of("shop", &stack.services["shop"])
+            ServiceVolumes::of("shop", &planned.services["shop"])
                 .pins
                 .contains("db"),
         )
@@ -265,26 +291,6 @@ fn deploys_and_rollbacks_add_the_constraint_but_run_no_job_for_it() {
         world.pins.new_volume("db", "new".into(), UnixMillis(5)).key,
         volume.key
     );
-}
-
-#[test]
-fn a_service_is_not_stopped_for_an_update_while_its_node_cannot_start_the_next_task() {
-    let mut changed = spec(&[PIN]);
-    changed["TaskTemplate"]["ContainerSpec"]["Env"] = json!(["NEW=1"]);
-    let mut world = World::reviewed();
-    let is_refused = |world: &World, file: &Spec| {
-        let (plan, _) = world.deploy(Some(spec(&[PIN])), file.clone(), false);
-        plan.problems
-            .iter()
-            .any(|problem| problem.fails && problem.what.contains("agent is unreachable"))
-    };
-    assert!(!is_refused(&world, &changed));
-    world.nodes[0].swarm["Spec"]["Availability"] = json!("pause");
-    world.nodes[0].swarm["Status"]["State"] = json!("ready");
-    assert!(is_refused(&world, &changed));
-    assert!(!is_refused(&world, &spec(&[PIN])));
-    world.nodes[0].swarm["Status"]["State"] = json!("down");
-    assert!(!is_refused(&world, &changed));
 }
 
 #[test]

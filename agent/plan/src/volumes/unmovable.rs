@@ -1,8 +1,9 @@
 //! The data on a node that is in no named volume: in host directories, and in anonymous volumes.
 
-use swarmer_core::model::{ClusterStatus, Fact, MemberSummary, is_alive};
+use swarmer_core::model::{ClusterStatus, Fact, MemberSummary, is_alive, list};
 
 use super::holdings::VOLUMES_ANONYMOUS;
+use super::local;
 use crate::facts;
 use crate::spec::host_data::HostData;
 
@@ -22,9 +23,21 @@ pub fn host_data_on(status: &ClusterStatus, member: &MemberSummary) -> Vec<HostD
     .collect()
 }
 
-/// Describes the data that is lost with the member's machine.
+/// Describes the data that is lost with the member's machine, apart from named volumes.
 pub(crate) fn lost_with(status: &ClusterStatus, member: &MemberSummary) -> Vec<String> {
     describe(&host_data_on(status, member), member)
+}
+
+/// Says what only this member has. Pinned volumes move away before it leaves.
+pub fn only_copies(status: &ClusterStatus, member: &MemberSummary) -> Option<String> {
+    let volumes = local::only_on(status, &member.name);
+    let volumes: Vec<&str> = volumes.iter().map(String::as_str).collect();
+    let data = if volumes.is_empty() {
+        lost_with(status, member).into_iter().next()?
+    } else {
+        format!("its Docker volumes: {}", list(&volumes))
+    };
+    Some(format!("no other node has the data in {data}"))
 }
 
 /// Describes the data that services lose if the member is drained. A service that is bound to the node waits for it.

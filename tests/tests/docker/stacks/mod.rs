@@ -256,7 +256,7 @@ fn deploys_what_docker_stack_deploy_would() -> Result<()> {
     cluster.wait("the stacks are gone", TAKES, || {
         same(&made(server)?, &before)
     })?;
-    with_swarmer(&["--detach"])?;
+    with_swarmer(&["--detach", "--accept", "writer_added"])?;
     same(&made(server)?, &expected)?;
 
     phases.phase("docker deploys them again, and changes nothing");

@@ -422,7 +422,7 @@ const acts = {
     await page.getByRole("table", { name: "Tasks" }).getByRole("row", { name: /(s1|w1) running busybox:test \d+ (s|min) [\d.]+ % [\d.]+ MiB/ }).waitFor();
     await page.getByText("hello").first().waitFor();
     await act("Scale…", "Replicas", "2", "Scale greeter");
-    await page.getByRole("dialog").getByText("2 replicas of greeter would write to /tmp at the same time").waitFor();
+    await page.getByRole("dialog").getByText("2 replicas of greeter would write to greetings at the same time").waitFor();
     await page.getByLabel("I accept the risk").check();
     await page.getByRole("button", { name: "Scale greeter" }).click();
     await page.getByRole("heading", { name: "greeter: 2 of 2 replicas healthy" }).waitFor();

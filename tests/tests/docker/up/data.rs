@@ -60,7 +60,13 @@ pub(super) fn check(cluster: &Cluster) -> Result<()> {
     );
 
     project.write("compose.yaml", &COMPOSE.replace("a-log", "renamed"))?;
-    project.fails("up", "instead of the data in ledger_a-log")?;
+    let plan = project.run("up --dry-run --strict")?;
+    ensure!(
+        !plan.contains("risk"),
+        "an empty volume may be exchanged: {plan}"
+    );
+    project.in_volume("ledger_a-log", "touch entry")?;
+    project.fails("up --yes", "instead of the data in ledger_a-log")?;
     project.write("compose.yaml", &COMPOSE.replace("  db:", "  database:"))?;
     project.fails("up", "--remove-orphans")?;
     project.prints("up --remove-orphans --dry-run", "db (removed)")?;

@@ -170,7 +170,7 @@ fn v4_a_lost_node_s_service_goes_on_with_the_newest_copy() -> Result<()> {
     let written = shop.acknowledged()?.len();
     eprint!(
         "{}",
-        status_says(&cluster, "The newest backup of shop_db is")?
+        status_says(&cluster, "shop_log is unavailable, and was last backed up")?
     );
     ui::Root::on(cluster.node("s1"))?.does("volumes", &[])?;
     until(&cluster, "Swarm has given the task up", || {
@@ -254,7 +254,7 @@ fn v3_copies_that_fail_are_told_and_harm_nothing() -> Result<()> {
     cluster.net().isolate("w1")?;
     status_says(
         &cluster,
-        "volume shop_db is unavailable: node w1 is unreachable",
+        "stack shop has unavailable volumes: shop_db, shop_log",
     )?;
     s3.signal(Signal::STOP)?;
     let mut restore = begin(&cluster, "volume restore shop_db --yes")?;

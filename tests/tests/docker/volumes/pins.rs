@@ -73,7 +73,10 @@ fn keeps_data_outside_named_volumes(cluster: &Cluster) -> Result<()> {
         cluster,
         "service inspect loose_db --format {{.Spec.TaskTemplate.Placement}}",
     )?;
-    for constraint in ["volume.loose_db.rows ==", "node.hostname == w1"] {
+    for constraint in [
+        "volume.loose_db.rows ==",
+        "node.labels.swarmer.machine.w1 ==",
+    ] {
         ensure!(spec.contains(constraint), "{spec}");
     }
     let plan = swarmer(cluster, &format!("{deploy} --dry-run"))?;

@@ -68,7 +68,7 @@ fn data_that_stays_behind_is_named() -> Result<()> {
     };
     let asked = printed(&output(&mut cluster.node(first).swarmer(&["leave"])?)?);
     ensure!(
-        asked.contains("volumes of") && asked.contains("db-data"),
+        asked.contains("--accept-loss") && asked.contains("db-data"),
         "{asked}"
     );
 

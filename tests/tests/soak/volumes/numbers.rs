@@ -69,7 +69,7 @@ fn v2_a_gigabyte_is_moved_copied_and_restored() -> Result<()> {
     copy_and_check(&cluster, &database, rounds(1, 5))?;
     drop(app);
     cluster.power_off("w1")?;
-    status_says(&cluster, "is unavailable: node")?;
+    status_says(&cluster, "is unavailable")?;
     let (took, there) = wait::timed(|| {
         swarmer(&cluster, "volume restore data w2 --yes")?;
         database.rows()

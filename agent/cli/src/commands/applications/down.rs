@@ -5,13 +5,14 @@ use std::time::Duration;
 use clap::{ArgAction::SetTrue, Args};
 use serde_json::json;
 use swarmer_plan::deploys::project::{DiscardedVolume, RemovedPreview};
-use swarmer_runtime::http_client::{AgentClient, escape_path};
+use swarmer_runtime::http_client::{AgentClient, Answer, escape_path};
 
 use crate::client::connect::{self, Connect};
 use crate::client::project::ProjectOptions;
 use crate::client::projects;
 use crate::failure::Failure;
 use crate::terminal::consent::{self, Consent};
+use crate::terminal::risks::Accept;
 use crate::terminal::{output, progress};
 
 /// The server waits for running backups, and for containers to stop.
@@ -33,6 +34,8 @@ pub struct Arguments {
     /// Do not ask for confirmation. Required with --volumes or --purge when there is no terminal
     #[arg(short, long, action = SetTrue)]
     yes: Consent,
+    #[command(flatten)]
+    accept: Accept,
 }
 
 pub(crate) async fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<(), Failure> {
@@ -56,13 +59,15 @@ pub(crate) async fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<
         )?;
     }
     if arguments.purge || !arguments.volumes && connect.restricted()?.is_some() {
-        return remove_preview(&client, &name, arguments.purge, connect.json()).await;
+        return remove_preview(&client, &name, arguments, connect.json()).await;
     }
     let has_volumes =
         arguments.volumes && confirm(&client, &name, arguments.yes, connect.json()).await?;
     progress::set("Stopping the services");
-    let path = format!("/v1/swarmer/stacks/{}?wait", escape_path(&name));
-    let removed: Vec<String> = match connect::delete(&client, &path).await {
+    let purpose = if arguments.volumes { "&volumes" } else { "" };
+    let path = format!("/v1/swarmer/stacks/{}?wait{purpose}", escape_path(&name));
+    let removed: Vec<String> = match remove(&client, &path, arguments.yes, &arguments.accept).await
+    {
         Err(Failure::Refused { status: 404, .. }) => Vec::new(),
         answer => connect::parse(&answer?)?,
     };
@@ -99,19 +104,31 @@ pub(crate) async fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<
     }
 }
 
+/// Removes a stack, after a confirmation of the data that would be deleted with it. `path` has a query.
+pub(super) async fn remove(
+    client: &AgentClient,
+    path: &str,
+    yes: Consent,
+    accept: &Accept,
+) -> Result<Answer, Failure> {
+    let send = async |accepted| connect::delete(client, &format!("{path}&{accepted}")).await;
+    yes.send("Remove it anyway", accept, send).await
+}
+
 async fn remove_preview(
     client: &AgentClient,
     name: &str,
-    purge: bool,
+    arguments: &Arguments,
     json: bool,
 ) -> Result<(), Failure> {
+    let purge = arguments.purge;
     progress::set("Removing the preview");
     let path = format!(
-        "/v1/swarmer/previews/{}{}",
+        "/v1/swarmer/previews/{}?{}",
         escape_path(name),
-        if purge { "?purge" } else { "" }
+        if purge { "purge" } else { "" }
     );
-    let answer = connect::delete(client, &path).await?;
+    let answer = remove(client, &path, arguments.yes, &arguments.accept).await?;
     let answer: RemovedPreview = connect::parse(&answer)?;
     if json {
         return output::json(&answer);

@@ -43,6 +43,8 @@ pub enum StackCommand {
         name: String,
         #[command(flatten)]
         yes: Consent,
+        #[command(flatten)]
+        accept: Accept,
     },
 }
 
@@ -87,7 +89,7 @@ pub(crate) async fn run(command: &StackCommand, connect: &Connect<'_>) -> Result
             history(&name.clone().map_or_else(project_stack, Ok)?, connect).await
         }
         StackCommand::Rollback(rollback) => roll_back(rollback, connect).await,
-        StackCommand::Rm { name, yes } => remove(name, *yes, connect).await,
+        StackCommand::Rm { name, yes, accept } => remove(name, *yes, accept, connect).await,
     }
 }
 
@@ -334,15 +336,20 @@ async fn roll_back_once(rollback: &Rollback, connect: &Connect<'_>) -> Result<()
     stack.finish(&plan, &success).await
 }
 
-async fn remove(name: &str, yes: Consent, connect: &Connect<'_>) -> Result<(), Failure> {
+async fn remove(
+    name: &str,
+    yes: Consent,
+    accept: &Accept,
+    connect: &Connect<'_>,
+) -> Result<(), Failure> {
     let costs = [
         "All its services stop, and its networks, configs and secrets are deleted. Volumes stay on their nodes."
             .to_owned(),
         format!("For 30 days, `swarmer stack rollback {name}` can restore the stack."),
     ];
     yes.confirm(&format!("Remove {name}"), &costs, connect.json())?;
-    let path = format!("/v1/swarmer/stacks/{}", escape_path(name));
-    let answer = connect::delete(&connect.operator()?, &path).await?;
+    let path = format!("/v1/swarmer/stacks/{}?", escape_path(name));
+    let answer = super::down::remove(&connect.operator()?, &path, yes, accept).await?;
     let removed: Vec<String> = connect::parse(&answer)?;
     let text = format!("Removed the stack {name}: {}", removed.join(", "));
     output::json_or_line(connect.json(), &removed, &text)

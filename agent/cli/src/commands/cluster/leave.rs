@@ -9,6 +9,7 @@ use crate::failure::Failure;
 use crate::terminal::consent::{Consent, Force};
 use crate::terminal::output;
 use swarmer_core::model::Impact;
+use swarmer_plan::volumes::unmovable::only_copies;
 
 const PATH: &str = "/v1/swarmer/leave";
 const LOSSES: [&str; 5] = ["cluster", "quorum", "swarm", "images", "containers"];
@@ -22,6 +23,9 @@ pub struct Arguments {
     yes: Consent,
     #[command(flatten)]
     force: Force,
+    /// Leave even if no other node has the data in its host directories or unpinned volumes
+    #[arg(long)]
+    accept_loss: bool,
 }
 
 pub(crate) async fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<(), Failure> {
@@ -59,6 +63,16 @@ pub(crate) async fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<
                 "run it on {node}, or run `swarmer login ADDRESS` and then `swarmer leave {node}` on your own machine"
             ),
         ));
+    }
+    if !arguments.accept_loss && impact.loses.as_deref() != Some("cluster") {
+        let (_, status) = cluster_status::fetch(connect).await?;
+        let member = status.members.iter().find(|member| member.name == *name);
+        if let Some(loss) = member.and_then(|member| only_copies(&status, member)) {
+            return Err(Failure::new(
+                format!("{name} stays, because {loss}"),
+                "Copy that data to another node, or pin its volume. To leave without it, add --accept-loss.",
+            ));
+        }
     }
     let act = format!("Make {name} leave the cluster permanently");
     let accepted = arguments

@@ -4,7 +4,9 @@ use axum::http::StatusCode;
 use parking_lot::Mutex;
 use serde_json::json;
 use swarmer_plan::operations::change_check::ServiceChange;
+use swarmer_plan::risks::Accepted;
 use swarmer_plan::spec::replicas::PASSING;
+use swarmer_plan::storage::StorageFacts;
 
 use super::*;
 use crate::docker::{Outdated as _, test_engine};
@@ -82,7 +84,13 @@ async fn a_change_during_a_failover_applies_to_the_current_release() {
         ),
     ] {
         let swarm = swarm(half_way(), |_| {});
-        swarm.engine.change_service("w", change).await.unwrap();
+        let plan = ServicePlan::new(&Service(half_way()), &change, &StorageFacts::default());
+        let plan = Accepted::default().admit(plan).unwrap();
+        swarm
+            .engine
+            .change_service(&plan, &Writers::default())
+            .await
+            .unwrap();
         assert_eq!(
             *swarm.writes.lock(),
             [second_update(), (query.into(), expected)]

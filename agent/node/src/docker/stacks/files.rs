@@ -7,6 +7,7 @@ use serde_json::{Value, json};
 use swarmer_plan::spec::labels::STACK_LABEL;
 use swarmer_plan::spec::stack::StackFile;
 use swarmer_plan::spec::views::FileView;
+use swarmer_plan::stacks::found::{FileKind, PlacedFile};
 use swarmer_runtime::http_client::Request;
 
 use super::super::error::EngineError;
@@ -16,36 +17,6 @@ use super::super::specs::with_label;
 
 /// On a later version: the name in the Compose file.
 pub(in crate::docker) const VERSION_OF: &str = "swarmer.version-of";
-
-#[derive(Clone, Copy)]
-pub(in crate::docker) enum FileKind {
-    Config,
-    Secret,
-}
-
-/// What services call it now, and its id; without one it is yet to be made.
-#[derive(Clone, Debug, PartialEq)]
-pub(in crate::docker) struct PlacedFile {
-    pub(in crate::docker) name: String,
-    pub(in crate::docker) id: Option<String>,
-}
-
-impl FileKind {
-    fn path(self) -> &'static str {
-        match self {
-            Self::Config => "/configs",
-            Self::Secret => "/secrets",
-        }
-    }
-
-    /// Where a service's specification lists them, and how it names one.
-    pub(in crate::docker) fn keys(self) -> (&'static str, &'static str, &'static str) {
-        match self {
-            Self::Config => ("Configs", "ConfigName", "ConfigID"),
-            Self::Secret => ("Secrets", "SecretName", "SecretID"),
-        }
-    }
-}
 
 impl LocalEngine {
     /// Finds each of `files` in the Swarm, by the name in the Compose file, and external ones too.

@@ -1,48 +1,59 @@
 //! Resolves the images of a stack to digests, and reports those that a registry does not provide.
 
 pub mod facts;
-pub mod missing;
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use futures_util::stream::{self, StreamExt as _};
 use serde_json::Value;
+use swarmer_plan::deploys::earlier_images::EarlierImages;
+use swarmer_plan::deploys::options::StackOptions;
 use swarmer_plan::deploys::project::{Command, is_in_cluster_registry};
+use swarmer_plan::image_copies::KeptImages;
 use swarmer_plan::outbound::Obstacle;
 use swarmer_plan::problem_code::ProblemCode;
+use swarmer_plan::spec::image::registry_of;
 use swarmer_plan::spec::labels::IMAGE_LABEL;
 use swarmer_plan::spec::stack::Stack;
 use swarmer_plan::spec::views::InfoView;
 use swarmer_plan::spec::{Node, Service, Spec};
-use swarmer_plan::stacks::stack_changes::{StackPlan, StackProblem};
-use swarmer_plan::volumes::declared_volumes;
+use swarmer_plan::stacks::found::Found;
+use swarmer_plan::stacks::missing_images;
+use swarmer_plan::stacks::stack_changes::StackProblem;
+use swarmer_plan::storage::declared_volumes;
 
 use super::super::error::EngineError;
 use super::super::local::LocalEngine;
-use super::super::specs::{registry_of, with_tag};
-use super::{Found, StackOptions};
+use super::super::specs::with_tag;
+
 use crate::docker::Filter;
 
+/// What the lookups of a stack's images have shown.
+#[derive(Default)]
+pub(crate) struct ImageReport {
+    /// The registries that get a login.
+    pub(crate) logins: BTreeSet<String>,
+    pub(crate) want_login: BTreeSet<String>,
+    pub(crate) failures: Vec<StackProblem>,
+}
+
 impl LocalEngine {
-    /// Resolves the image of each changed service to a digest.
-    pub(in crate::docker) async fn pin_images(
+    /// Resolves the image of each changed service to a digest. The stack can run the `kept` images without their
+    /// registries, and `swarmer up` gives the `earlier` digests to the services that it creates.
+    pub(crate) async fn pin_images(
         &self,
         stack: &mut Stack,
         found: &Found,
         options: &StackOptions,
-        plan: &mut StackPlan,
-    ) {
+        kept: &KeptImages,
+        earlier: &EarlierImages,
+    ) -> ImageReport {
         let is_asked = |(name, spec): &(&String, &mut Spec)| {
-            let stays = found
-                .service(name)
-                .is_some_and(|service| *service.spec() == **spec);
             let image = spec.image();
-            // The executor of a deploy keeps the digest that the plan has resolved.
-            let is_known = options.context.may_continue.is_some() && image.contains('@');
             // The image of an earlier deploy may be gone from its registry.
-            let is_kept = options.context.back.is_some()
-                && options.context.kept_images.find(image) == Some(image);
-            !stays && !is_known && !is_kept && !options.context.unbuilt.contains(*name)
+            let is_kept = options.is_rollback()
+                && (options.skipped.contains(*name) || kept.find(image) == Some(image));
+            !is_kept && !options.request.unbuilt.contains(*name)
         };
         let asked = stack.services.iter_mut().filter(is_asked);
         let pinned = asked.map(async |(name, spec)| {
@@ -53,7 +64,7 @@ impl LocalEngine {
             }
             if present.is_none() && keeps_digests(name, spec, options) {
                 let tagged = with_tag(spec.image());
-                if let Some(image) = options.context.earlier_images.find(name, &tagged) {
+                if let Some(image) = earlier.find(name, &tagged) {
                     spec.set_image(image);
                 }
             }
@@ -62,25 +73,27 @@ impl LocalEngine {
         });
         let pinned = stream::iter(Vec::from_iter(pinned)).buffered(super::AT_ONCE);
         let pinned: Vec<_> = pinned.collect().await;
+        let mut report = ImageReport::default();
         for (name, spec, failure) in pinned {
             let host = registry_of(spec.label(IMAGE_LABEL));
             if options.logins.contains_key(host) {
-                plan.logins.insert(host.to_owned());
+                report.logins.insert(host.to_owned());
             }
             let Some(failure) = failure else { continue };
             if is_refused(&failure.why) {
-                plan.want_login.insert(host.to_owned());
+                report.want_login.insert(host.to_owned());
             }
-            let problem = if options.context.kept_images.apply(spec) {
+            let problem = if kept.apply(spec) {
                 failure.copy_is_used()
             } else {
                 failure.problem(name, spec, options)
             };
             // Several services may use the same image.
-            if !plan.problems.contains(&problem) {
-                plan.problems.push(problem);
+            if !report.failures.contains(&problem) {
+                report.failures.push(problem);
             }
         }
+        report
     }
 
     /// Pins the image to its digest. If the registry does not provide it, the running service's digest stays.
@@ -162,14 +175,14 @@ impl Failure {
     fn problem(&self, service: &str, spec: &Spec, options: &StackOptions) -> StackProblem {
         let Self { image, why, .. } = self;
         let has_login = options.login(spec).is_some();
-        if self.is_missing && options.context.back.is_none() {
+        if self.is_missing && !options.is_rollback() {
             let what = if is_refused(why) && has_login {
                 format!(
                     "{}, or your login may not pull it ({why})",
-                    missing::headline(spec)
+                    missing_images::headline(spec)
                 )
             } else {
-                missing::headline(spec)
+                missing_images::headline(spec)
             };
             return StackProblem::warning(ProblemCode::ImageMissing, what).of_service(service);
         }
@@ -179,13 +192,12 @@ impl Failure {
         } else {
             String::new()
         };
-        let is_checked_rollback =
-            options.context.back.is_some() && options.context.may_continue.is_none();
+
         StackProblem::warning(
             ProblemCode::ImageLookupFailed,
             format!("cannot find image {image} in registry {host}: {why}{hint}"),
         )
-        .failing_if(is_checked_rollback && (is_refused(why) || is_unknown(why)))
+        .failing_if(options.is_rollback() && (is_refused(why) || is_unknown(why)))
     }
 }
 
@@ -231,8 +243,8 @@ fn is_missing(image: &str, why: &str, has_login: bool) -> bool {
 /// corresponds to Compose's local images, and is always asked.
 fn keeps_digests(name: &str, spec: &Spec, options: &StackOptions) -> bool {
     options.command == Command::Up
-        && options.context.back.is_none()
-        && !options.context.pull.contains(name)
+        && !options.is_rollback()
+        && !options.request.pull.contains(name)
         && !is_in_cluster_registry(spec.label(IMAGE_LABEL))
 }
 

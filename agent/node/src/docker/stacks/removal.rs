@@ -18,7 +18,7 @@ const TASKS_ARE_RELEASED: Duration = Duration::from_secs(5);
 
 impl LocalEngine {
     /// Removes every object that has the stack's label. Volumes stay on their nodes.
-    pub async fn remove_stack(&self, name: &str) -> Result<Vec<String>, EngineError> {
+    pub(crate) async fn remove_stack(&self, name: &str) -> Result<Vec<String>, EngineError> {
         let filter = with_label(STACK_LABEL, name);
         let mut removed = Vec::new();
         let mut failed = None;

@@ -3,20 +3,18 @@
 use serde_json::{Value, json};
 use swarmer_plan::spec::views::{AttachmentView, PortView};
 use swarmer_plan::spec::{Service, Spec};
+use swarmer_plan::stacks::found::FileKind;
+use swarmer_plan::stacks::problems::{PublishedPort, published};
 use swarmer_runtime::http_client::{Request, escape_path};
 
 use super::super::error::{EngineError, plain_reason};
 use super::super::local::LocalEngine;
 use super::super::sequence::Outdated as _;
-use super::files::FileKind;
 
 /// A config that nobody has. Older engines log each question as an error, so its name explains it.
 const ABSENT: &str = "swarmer-only-asks-whether-this-service-is-possible";
 /// No service has this version any more.
 const OLD: &str = "1";
-
-/// A port that a service publishes, with its protocol.
-pub(in crate::docker) type PublishedPort = (u64, String);
 
 /// What the deploy has yet to make, or will free before it comes to a service.
 pub(in crate::docker) struct Later<'a> {
@@ -87,12 +85,6 @@ fn without(wanted: &Spec, later: &Later<'_>) -> Spec {
         keep(&path, &|reference| !reference[id].is_null());
     }
     spec
-}
-
-/// `None`: Docker chooses one.
-pub(in crate::docker) fn published(port: PortView) -> Option<PublishedPort> {
-    let number = port.published().filter(|port| *port > 0)?;
-    Some((number, port.protocol_or_tcp().to_owned()))
 }
 
 #[cfg(test)]

@@ -1,18 +1,24 @@
 //! Writes a stack into the Swarm, in an order in which each step is possible.
 
+use futures_util::future::BoxFuture;
+use std::collections::BTreeMap;
 use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::time::Duration;
 
 use serde_json::{Value, json};
 use swarmer_plan::deploys::finished::{has_finished_meanwhile, set_finished};
-use swarmer_plan::deploys::project::Command;
+use swarmer_plan::deploys::options::StackOptions;
+use swarmer_plan::network::encryption::OverlayDefaults;
 use swarmer_plan::policy::repository;
 use swarmer_plan::spec::labels::STACK_LABEL;
 use swarmer_plan::spec::one_off::is_run;
 use swarmer_plan::spec::stack::Stack;
 use swarmer_plan::spec::views::NetworkView;
 use swarmer_plan::spec::{Service, Spec, Task};
-use swarmer_plan::stacks::rollback::{jobs, volumes};
+use swarmer_plan::stacks::found::{FILES, FileKind, Found, refer};
+use swarmer_plan::stacks::problems::ports;
+use swarmer_plan::stacks::rollback::jobs;
 use swarmer_plan::stacks::stack_changes::Act;
 use swarmer_runtime::http_client::{Request, escape_path};
 use swarmer_runtime::task::clock;
@@ -21,9 +27,7 @@ use super::super::error::EngineError;
 use super::super::local::LocalEngine;
 use super::super::sequence::{Outdated as _, retry_if_outdated};
 use super::super::specs::update_path;
-use super::files::FileKind;
-use super::problems::ports;
-use super::{FILES, Found, StackOptions, lasting_spec, refer};
+use super::{changes, lasting_spec};
 use crate::docker::Filter;
 
 const POLL: Duration = Duration::from_millis(100);
@@ -35,19 +39,24 @@ const AFTER_GRACE: Duration = Duration::from_secs(10);
 /// An empty registry login: `{}` in base64.
 const NO_LOGIN: &str = "e30=";
 
-impl StackOptions {
-    pub(crate) fn resume(&mut self, service: String, forced: u64) {
-        tracing::info!(
-            service,
-            "Docker has cancelled a task, so the update is resumed"
-        );
-        self.retries.insert(service.clone(), forced);
-        self.context.resumed.insert(service);
-    }
+/// Whether a deploy may write its next service.
+pub type MayContinue = Arc<dyn Fn() -> BoxFuture<'static, bool> + Send + Sync>;
 
+/// What the executor of a deploy knows in addition to the stored options.
+#[derive(Default)]
+pub struct WriteState {
+    /// By service: the copy that the service names if its tasks are replaced.
+    pub copies: BTreeMap<String, String>,
+    pub overlay: OverlayDefaults,
+    /// The services that are written even if they are unchanged, which resumes their paused updates.
+    pub resumed: BTreeSet<String>,
+    pub may_continue: Option<MayContinue>,
+}
+
+impl WriteState {
     /// Rule D1: fails unless this is still the stack's newest deploy, and this server its executor.
     async fn may_write(&self) -> Result<(), EngineError> {
-        match &self.context.may_continue {
+        match &self.may_continue {
             Some(may_go_on) if !may_go_on().await => Err(EngineError::Stopped),
             _ => Ok(()),
         }
@@ -61,19 +70,20 @@ impl LocalEngine {
         &self,
         stack: &Stack,
         options: &StackOptions,
+        state: &WriteState,
         services: &BTreeSet<String>,
         is_last: bool,
     ) -> Result<(), EngineError> {
         let mut found = self.find(stack).await?;
-        options.may_write().await?;
+        state.may_write().await?;
         for network in found.networks_of(stack).replaced() {
             self.remove_unused_network(network).await?;
-            self.make_network(stack, NetworkView(network).name(), options)
+            self.make_network(stack, NetworkView(network).name(), state)
                 .await?;
         }
         for name in stack.networks.keys() {
             if !found.networks.contains(name) {
-                self.make_network(stack, name, options).await?;
+                self.make_network(stack, name, state).await?;
             }
         }
         let [configs, secrets] = &mut found.files;
@@ -85,15 +95,15 @@ impl LocalEngine {
             let name = obsolete.name();
             let is_due = is_last || is_in_the_way(obsolete.spec(), stack, services);
             if is_due && options.removes(name) && !stack.services.contains_key(name) {
-                self.remove_listed(obsolete, options).await?;
+                self.remove_listed(obsolete, state).await?;
             }
         }
         for name in in_order(stack, &found, services, options) {
-            retry_if_outdated(|| Box::pin(self.write_service(stack, &found, name, options)))
+            retry_if_outdated(|| Box::pin(self.write_service(stack, &found, name, options, state)))
                 .await?;
         }
         if is_last {
-            options.may_write().await?;
+            state.may_write().await?;
             for kind in FILES {
                 self.remove_old_files(kind, &stack.name).await?;
             }
@@ -105,9 +115,9 @@ impl LocalEngine {
     async fn remove_listed(
         &self,
         service: &Service,
-        options: &StackOptions,
+        state: &WriteState,
     ) -> Result<(), EngineError> {
-        options.may_write().await?;
+        state.may_write().await?;
         let path = format!("/services/{}", escape_path(service.id()));
         match self.ask("service rm", Request::delete(&path)).await {
             Ok(_) => tracing::info!(service = service.name(), "removed a service"),
@@ -115,7 +125,11 @@ impl LocalEngine {
             Err(error) => return Err(error),
         }
         // A renamed database must not start on the volume while its former container still writes to it.
-        if options.command == Command::Up && volumes(service.spec()).next().is_some() {
+        if service
+            .spec()
+            .storage()
+            .any(|mount| !mount.source.is_per_task())
+        {
             let stack = service.label(STACK_LABEL);
             self.wait_for_removed_tasks(stack, Some(service.id()))
                 .await?;
@@ -176,11 +190,11 @@ impl LocalEngine {
         &self,
         stack: &Stack,
         name: &str,
-        options: &StackOptions,
+        state: &WriteState,
     ) -> Result<(), EngineError> {
         let mut spec = stack.networks.get(name).cloned().unwrap_or_default();
         spec["Name"] = name.into();
-        options.context.overlay.apply(&mut spec);
+        state.overlay.apply(&mut spec);
         match self.post("network create", "/networks/create", &spec).await {
             Ok(_) => tracing::info!(stack = stack.name, network = name, "created a network"),
             // Another deploy has just created the network, or it is being removed.
@@ -196,20 +210,21 @@ impl LocalEngine {
         found: &Found,
         name: &str,
         options: &StackOptions,
+        state: &WriteState,
     ) -> Result<(), EngineError> {
         let mut spec = stack.services.get(name).cloned().unwrap_or_default();
         refer(&mut spec, &found.files);
         let mut planned = found.service(name);
         if let Some(old) = planned.take_if(|service| options.recreates(Some(service.spec()), &spec))
         {
-            self.remove_listed(old, options).await?;
+            self.remove_listed(old, state).await?;
         }
         // Swarm would send the stored login, which may be an operator's, to whichever registry the image names.
         let source = |spec: &Spec| repository(spec.image());
         let drops_login = options.by_deployer
             && planned.is_some_and(|service| source(service.spec()) != source(&spec));
         let login = options.login(&spec).or(drops_login.then_some(NO_LOGIN));
-        let mut image = options.context.copies.get(name).map(|copy| json!(copy));
+        let mut image = state.copies.get(name).map(|copy| json!(copy));
         let mut present = Service::default();
         let mut replaces_tasks = false;
         let (act, path) = match planned {
@@ -220,11 +235,10 @@ impl LocalEngine {
                 let retry = options.retries.get(name);
                 let wanted = forced.max(retry.copied().unwrap_or(0));
                 // Any update runs a job again, and an earlier attempt may have been written after all.
-                let changes = found.changes(stack, name, &present);
+                let changes = changes(found, stack, name, &present);
                 let is_done =
                     has_finished_meanwhile(present.spec(), &spec) && !changes.replaces_tasks();
-                let resumes =
-                    options.context.resumed.contains(name) && present.update_state() == "paused";
+                let resumes = state.resumed.contains(name) && present.update_state() == "paused";
                 if wanted == forced && (changes.act == Act::Keep && !resumes || is_done) {
                     return Ok(());
                 }
@@ -254,7 +268,7 @@ impl LocalEngine {
             login,
             ..Request::json("POST", &path, &spec)
         };
-        self.send_service(act, request, stack, options).await?;
+        self.send_service(act, request, stack, state).await?;
         tracing::info!(
             stack = stack.name,
             service = name,
@@ -270,10 +284,10 @@ impl LocalEngine {
         act: &'static str,
         request: Request<'_>,
         stack: &Stack,
-        options: &StackOptions,
+        state: &WriteState,
     ) -> Result<(), EngineError> {
         // Asked after the version was read, so that Swarm refuses this write if a newer deploy gets in first (D1).
-        options.may_write().await?;
+        state.may_write().await?;
         let begun = clock::now();
         loop {
             let written = self.ask(act, request.clone()).await;
@@ -293,15 +307,15 @@ impl LocalEngine {
                 return written.map(drop);
             }
             tokio::time::sleep(POLL).await;
-            options.may_write().await?;
+            state.may_write().await?;
             if let Some(network) = lost {
-                self.make_network(stack, network, options).await?;
+                self.make_network(stack, network, state).await?;
             }
         }
     }
 }
 
-/// Whether an obsolete service holds a port that one of `services` needs, or a volume that one of them takes over.
+/// Whether an obsolete service holds a port that one of `services` needs, or storage that one of them takes over.
 fn is_in_the_way(obsolete: &Spec, stack: &Stack, services: &BTreeSet<String>) -> bool {
     let held = ports(obsolete);
     let jobs = jobs(stack);
@@ -310,11 +324,11 @@ fn is_in_the_way(obsolete: &Spec, stack: &Stack, services: &BTreeSet<String>) ->
         .iter()
         .filter(|(name, _)| services.contains(*name));
     written.any(|(name, spec)| {
-        let is_shared = |volume: &str| volumes(obsolete).any(|other| other == volume);
         ports(spec).iter().any(|port| held.contains(port))
             || !jobs.contains(name)
-                && (volumes(spec).any(is_shared)
-                    || spec.uses_any_directory(&obsolete.host_directories()))
+                && spec
+                    .storage()
+                    .any(|mount| !mount.source.is_per_task() && obsolete.writes_to(&mount.source))
     })
 }
 

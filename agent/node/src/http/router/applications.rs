@@ -93,7 +93,7 @@ pub(super) fn swarm_and_images() -> Vec<Endpoint> {
                 ("port", "Container port to publish; each node publishes it on a free host port"),
             ])
             .on("PUT", swarm_services::update).needs_docker().roles(&[Maintainer]).description("Updates a Swarm service; give one of the query parameters, and `accept` if the change has risks").query(SERVICE_CHANGES)
-            .on("DELETE", swarm_services::remove).needs_docker().description("Removes a Swarm service")
+            .on("DELETE", swarm_services::remove).needs_docker().description("Removes a Swarm service; give `accept` if that has risks")
             .lists("Lists the Swarm's services with their stack, URLs, nodes, restarts and health, and the reason why a service is not healthy"),
         operator("/v1/swarmer/swarm/change-check/{name}")
             .on("GET", swarm_services::check).needs_docker().roles(&[Maintainer]).description("Returns the risks that an update of a Swarm service has for its data, or why it would be refused; give one of the query parameters").query(&SERVICE_CHANGES[1..]),
@@ -142,7 +142,7 @@ pub(super) fn swarm_and_images() -> Vec<Endpoint> {
                 ("secrets", "In a rollback (`back`), also roll back secrets"),
             ])
             .body(r#"{"compose": "services: …", "variables": {"TAG": "1.2"}, "files": {"./app.conf": "its content in base64"}}"#)
-            .on("DELETE", stacks::remove).needs_docker().description("Removes a stack, but keeps its volumes").query(&[("wait", "Respond when its containers have stopped")])
+            .on("DELETE", stacks::remove).needs_docker().description("Removes a stack, but keeps its volumes").query(&[("wait", "Respond when its containers have stopped"), ("volumes", "Also give up the data in its anonymous volumes"), ("accept", "The codes of the accepted risks, separated by commas")])
             .lists("Lists the stacks, with the newest deploy of each"),
         operator("/v1/swarmer/images/{name}")
             .on("GET", images::show).restricted().description("Returns an image's manifest")

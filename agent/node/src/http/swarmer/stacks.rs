@@ -6,7 +6,6 @@ pub(crate) mod projects;
 pub(crate) mod variables;
 
 use std::collections::BTreeMap;
-use std::time::Duration;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -31,7 +30,6 @@ use crate::deploys::{Content, ContentError, DeployError};
 use crate::docker::EngineError;
 use crate::http::Api;
 
-const ON_ITS_WAY: Duration = Duration::from_secs(1);
 const MAX_REQUEST_ID: usize = 64;
 
 impl From<DeployError> for Problem {
@@ -48,7 +46,10 @@ impl From<DeployError> for Problem {
             DeployError::Risks(refusal) => refusal.into(),
             DeployError::PlanChanged => Self::PlanChanged,
             DeployError::Invalid(why) => Self::Bad(why),
-            DeployError::Refused(_) => Self::Denied(error.to_string()),
+            DeployError::Volume(error) => error.into(),
+            DeployError::Refused(_) | DeployError::LoginNeeded { .. } => {
+                Self::Denied(error.to_string())
+            }
             DeployError::OtherVariables { .. } => Self::bad(error),
             DeployError::Missing(..) | DeployError::NoneRan(_) | DeployError::OnlyVariables(..) => {
                 Self::Missing(error.to_string())
@@ -132,29 +133,32 @@ pub(crate) async fn history(api: Api, request: Request) -> Outcome {
 
 pub(crate) async fn remove(api: Api, request: Request) -> Outcome {
     let name = name(&api, &request).await?;
-    let removed = remove_stack(&api, &request, name, request.query.has("wait")).await?;
+    let query = &request.query;
+    let removed = remove_stack(
+        &api,
+        &request,
+        name,
+        query.has("wait"),
+        query.has("volumes"),
+    )
+    .await?;
     Ok(Reply::json(&removed))
 }
 
+/// `gives_up_data`: the request's purpose is to delete the stack's data too.
 async fn remove_stack(
     api: &Api,
     request: &Request,
     name: &str,
     waits: bool,
+    gives_up_data: bool,
 ) -> Result<Vec<String>, Problem> {
     let engine = api.parts().manager()?;
-    let deploys = api.parts().deploys()?;
-    // `swarmer down --volumes` must find the volumes later, also those of a stack that Docker has deployed.
-    let present = deploys.present(name).await?;
-    deploys.remember(name, &present.services).await?;
-    deploys.record_host_directories(name).await?;
-    let was_deployed = deploys.removed(name).await?;
-    let removed = engine.remove_stack(name).await?;
-    if was_deployed {
-        // The executor may have been about to write one more service.
-        tokio::time::sleep(ON_ITS_WAY).await;
-        let _ = engine.remove_stack(name).await;
-    }
+    let mut accepted = request.accepted();
+    accepted
+        .0
+        .extend(gives_up_data.then(|| ProblemCode::AnonymousDataLost.into()));
+    let removed = api.parts().deploys()?.remove_stack(name, &accepted).await?;
     if waits {
         engine.wait_for_removed_tasks(name, None).await?;
     }
@@ -217,26 +221,27 @@ async fn submit(
     content.options.prune =
         query.has("prune") && matches!(source, Source::File | Source::Rollback(_));
     content.options.by_deployer = request.caller.is_deployer();
-    // The plan then lists missing data as a risk. An automatic rollback is refused instead.
-    content.options.context.accepts_missing_data = true;
+
     let mut accepted = request.accepted();
     if query.has("accept_missing_data") {
         accepted.0.insert(ProblemCode::DataMissing.into());
     }
     let server = server(api)?;
     let plan = server
-        .admit(DeployRequest {
+        .admit(
             content,
-            source,
-            verdict,
-            by: request.caller.operator(),
-            pattern: request.caller.pattern().map(str::to_owned),
-            is_dry_run: query.has("dry_run"),
-            converts: query.has("convert"),
-            shows_values: query.has("show_values"),
-            accepted,
-            confirmed_plan: query.some("plan").map(str::to_owned),
-        })
+            DeployRequest {
+                source,
+                verdict,
+                by: request.caller.operator(),
+                pattern: request.caller.pattern().map(str::to_owned),
+                is_dry_run: query.has("dry_run"),
+                converts: query.has("convert"),
+                shows_values: query.has("show_values"),
+                accepted,
+                confirmed_plan: query.some("plan").map(str::to_owned),
+            },
+        )
         .await?;
     await_written(api, request, &name, &plan).await?;
     Ok(plan)
@@ -247,9 +252,6 @@ fn server(api: &Api) -> Result<Server<'_>, Problem> {
         deploys: api.parts().deploys()?,
         node: api.node(),
         authority: api.parts().authority()?,
-        image_config: Box::new(move |image| {
-            Box::pin(async move { api.parts().images().ok()?.config(&image).await })
-        }),
         status: Box::new(move || Box::pin(super::cluster_status::cluster_status(api))),
     })
 }

@@ -8,16 +8,13 @@ use swarmer_core::model::{NewEvent, Requester, Subject};
 use swarmer_http::base::{Outcome, Problem, Reply, Request, parse_uint, restricted};
 use swarmer_plan::deploys::project::{PROJECTS, ProjectRecord, own_volumes};
 use swarmer_plan::health::crashes::CRASHES;
-use swarmer_plan::operations::change_check::{ChangeCheck, ServiceChange};
+use swarmer_plan::operations::change_check::{ServiceChange, ServicePlan};
 use swarmer_plan::operations::run::request::{RunRequest, validate};
-use swarmer_plan::spec::Spec;
 use swarmer_plan::swarm::Availability;
 use swarmer_plan::volumes::VOLUMES;
-use swarmer_plan::volumes::{VOLUMES_ANONYMOUS, lost_with_task};
 
 use super::swarm_tasks;
 use crate::deploys::DeployError;
-use crate::docker::services::cluster_nodes;
 use crate::docker::{EngineError, Filter, NewService};
 use crate::http::Api;
 use crate::swarm::{EngineUnit, HandOverError, Seat, forget_pause, swarm_node_named};
@@ -115,66 +112,31 @@ fn replicas(request: &Request) -> Result<Option<i64>, Problem> {
 
 /// Reports the risks of an [`update`], and changes nothing.
 pub(crate) async fn check(api: Api, request: Request) -> Outcome {
-    let name = name(&request)?;
-    let change = change(&request)?;
-    let spec = spec_to_change(&api, &request, name, &change).await?;
-    let mut check = check_change(&api, name, &spec, &change).await?;
-    check.warnings = Some(Vec::new());
-    Ok(Reply::json(&check))
+    Ok(Reply::json(&plan_change(&api, &request).await?.check()))
 }
 
-/// Returns the service's specification. Refuses a maintainer's change of another stack, and one that only an operator may make.
-async fn spec_to_change(
-    api: &Api,
-    request: &Request,
-    name: &str,
-    change: &ServiceChange,
-) -> Result<Spec, Problem> {
+/// Refuses a maintainer's change of another stack, and one that only an operator may make.
+async fn plan_change(api: &Api, request: &Request) -> Result<ServicePlan, Problem> {
+    let name = name(request)?;
+    let change = change(request)?;
     api.check_service(request, name).await?;
-    let spec = api.parts().manager()?.inspect_service_spec(name).await?;
-    if request.caller.grant.is_none() {
-        return Ok(spec);
-    }
-    let deploys = api.parts().deploys()?;
-    match deploys.refusal_to_maintain(&spec, change).await? {
-        Some(why) => Err(Problem::Denied(format!("Permission denied: {why}"))),
-        None => Ok(spec),
-    }
-}
-
-async fn check_change(
-    api: &Api,
-    name: &str,
-    spec: &Spec,
-    change: &ServiceChange,
-) -> Result<ChangeCheck, Problem> {
-    let members = cluster_nodes(&api.store().state());
     let engine = api.parts().manager()?;
-    let mut check = engine.check_change(name, change, &members).await?;
-    if matches!(
-        change,
-        ServiceChange::Restart | ServiceChange::Stop | ServiceChange::Replicas(0)
-    ) {
-        let status = super::cluster_status::cluster_status(api).await;
-        let with_files: Vec<_> = status
-            .members
-            .iter()
-            .flat_map(|member| member.reported(VOLUMES_ANONYMOUS))
-            .collect();
-        check.add(lost_with_task(spec, &with_files));
+    let deploys = api.parts().deploys()?;
+    if request.caller.grant.is_some() {
+        let spec = engine.inspect_service_spec(name).await?;
+        if let Some(why) = deploys.refusal_to_maintain(&spec, &change).await? {
+            return Err(Problem::Denied(format!("Permission denied: {why}")));
+        }
     }
-    Ok(check)
+    deploys.plan_change(name, change).await.map_err(refusal)
 }
 
-/// Fails if the change must not be made, or has a risk that the request does not name.
-fn admit(request: &Request, check: &ChangeCheck) -> Result<(), Problem> {
-    if let Some(obstacle) = &check.refusal {
-        return Err(Problem::Bad(format!(
-            "{}. {}",
-            obstacle.problem, obstacle.next
-        )));
+/// Clients repeat a deploy that Docker could not take, but not these requests.
+fn refusal(error: DeployError) -> Problem {
+    match error {
+        DeployError::Engine(error) => error.into(),
+        error => error.into(),
     }
-    Ok(request.accepted().check(check.all_risks())?)
 }
 
 /// Creates the temporary service of a `swarmer run`.
@@ -198,17 +160,20 @@ pub(crate) async fn create_run(api: Api, request: Request) -> Outcome {
         api.store().update(PROJECTS.named(&stack.name), add).await?;
     }
     deploys
-        .create_run(&stack, login.as_ref().map(Secret::expose))
+        .create_run(
+            stack,
+            login.as_ref().map(Secret::expose),
+            &request.accepted(),
+        )
         .await?;
     Ok(Reply::json(&()))
 }
 
 pub(crate) async fn update(api: Api, request: Request) -> Outcome {
     let name = name(&request)?;
-    let change = change(&request)?;
-    let spec = spec_to_change(&api, &request, name, &change).await?;
-    admit(&request, &check_change(&api, name, &spec, &change).await?)?;
-    let what = match &change {
+    let plan = plan_change(&api, &request).await?;
+    let plan = request.accepted().admit(plan).map_err(DeployError::from)?;
+    let what = match &change(&request)? {
         ServiceChange::Replicas(number) => format!("was scaled to {number} replicas"),
         ServiceChange::Image(image) => format!("was updated to image {image}"),
         ServiceChange::Restart => "was restarted".to_owned(),
@@ -216,9 +181,11 @@ pub(crate) async fn update(api: Api, request: Request) -> Outcome {
         ServiceChange::Stop => "was stopped".to_owned(),
         ServiceChange::Start => "was started".to_owned(),
     };
-    let engine = api.parts().manager()?;
-    let writers = engine.writers(&spec).await?;
-    engine.change_after(&writers, name, change).await?;
+    api.parts()
+        .deploys()?
+        .change_service(&plan)
+        .await
+        .map_err(refusal)?;
     let subject = Subject::Service(name.to_owned());
     done(&api, &request, subject, format!("{name} {what}")).await
 }
@@ -244,7 +211,12 @@ fn change(request: &Request) -> Result<ServiceChange, Problem> {
 
 pub(crate) async fn remove(api: Api, request: Request) -> Outcome {
     let name = name(&request)?;
-    api.parts().manager()?.remove_service(name).await?;
+    api.parts().manager()?;
+    let deploys = api.parts().deploys()?;
+    deploys
+        .remove_service(name, &request.accepted())
+        .await
+        .map_err(refusal)?;
     let subject = Subject::Service(name.to_owned());
     done(&api, &request, subject, format!("{name} was removed")).await
 }

@@ -5,6 +5,7 @@ mod backup_counter;
 pub(crate) mod copied;
 pub(crate) mod disk_space;
 mod health_watch;
+mod inspection;
 mod new_volume;
 mod pause;
 mod paused_lists;

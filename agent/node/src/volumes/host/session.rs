@@ -116,6 +116,7 @@ impl Session<'_> {
     async fn obey(&mut self, order: VolumeCommand, sink: &mut FrameSink) -> Result<Value> {
         match order {
             VolumeCommand::Look => Ok(json!(self.host.look().await?)),
+            VolumeCommand::Inspect(questions) => Ok(json!(self.host.answer_all(questions).await)),
             VolumeCommand::Lock(volume, job_id) => {
                 self.directory = Some(self.host.lock(&volume, job_id, false).await?);
                 Ok(Value::Null)

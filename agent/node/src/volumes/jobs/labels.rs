@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use swarmer_plan::operations::change_check::ServiceChange;
 use swarmer_plan::spec::node::find_node;
 use swarmer_plan::spec::one_off::is_run;
 use swarmer_plan::volumes::Node;
@@ -181,7 +180,7 @@ impl Work {
             // The change to a copy replaces the tasks, like a restart.
             if runs && !self.change_to_copy(service).await {
                 let engine = &self.context.engine;
-                let changed = engine.change_service(&service.name, ServiceChange::Restart);
+                let changed = engine.restart_service(&service.name);
                 outcome = outcome.and(changed.await);
             }
         }

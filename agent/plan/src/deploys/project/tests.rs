@@ -4,7 +4,6 @@ use swarmer_core::model::UnixMillis;
 use super::*;
 use crate::spec::Spec;
 use crate::spec::stack::{Condition, StackFile};
-use crate::stacks::stack_changes::{ServiceChanges, service_changes};
 
 fn volume(name: &str, is_own: bool) -> Value {
     let labels = is_own.then(|| json!({ STACK_LABEL: "shop" }));
@@ -108,39 +107,6 @@ fn external_and_network_volumes_do_not_belong_to_the_stack() {
     );
     let own = own_volumes("shop", [&spec].into_iter());
     assert_eq!(own, ["shop_data".to_owned()].into());
-}
-
-#[test]
-fn a_renamed_service_does_not_start_beside_its_orphan() {
-    let stack = shop();
-    for (mounted, is_orphan, expected) in [
-        ("shop_data", true, Some(true)),
-        ("shop_other", true, Some(false)),
-        ("shop_data", false, Some(true)),
-        ("shop_other", false, None),
-    ] {
-        let old = service("shop_old", &[volume(mounted, true)]);
-        let left = ServiceChanges {
-            act: Act::Leave,
-            ..service_changes("shop_old", Some(&old), &old)
-        };
-        let plan = StackPlan {
-            services: vec![
-                service_changes("shop_db", None, &stack.services["shop_db"]),
-                left,
-            ],
-            ..StackPlan::default()
-        };
-        let orphans = is_orphan
-            .then(|| "shop_old".to_owned())
-            .into_iter()
-            .collect();
-        let present = [("shop_old".to_owned(), old)].into();
-        let problems = orphan_problems(&stack, Some(&orphans), &present, &plan);
-        assert_eq!(problems.first().map(|one| one.fails), expected, "{mounted}");
-        let of_stack_file = orphan_problems(&stack, None, &present, &plan);
-        assert_eq!(of_stack_file.len(), usize::from(mounted == "shop_data"));
-    }
 }
 
 #[test]

@@ -1,176 +1,178 @@
-//! Tests of the check before a change of one service.
+//! Tests of the plan for a change of one service.
 
 use serde_json::{Value, json};
 
-use super::ServiceChange::{Image, Restart, RollBack};
+use super::ServiceChange::{Image, Replicas, Restart, RollBack, Start, Stop};
 use super::*;
 use crate::problem_code::Acceptance;
 use crate::risks::Accepted;
-use crate::spec::Service;
+use crate::storage::tests::{answer, cluster, directory, spec, volume};
+use crate::volumes::Volume;
 
 const PIN: &str = "node.labels.volume.db == here";
 
-fn service(replicas: u64, mount: &Value, constraint: &str) -> Service {
-    Service(json!({ "Spec": {
-        "Name": "db",
-        "Mode": { "Replicated": { "Replicas": replicas } },
-        "UpdateConfig": { "Order": "start-first" },
-        "TaskTemplate": {
-            "ContainerSpec": { "Mounts": [mount] },
-            "Placement": { "Constraints": [constraint] },
-        },
-    }}))
+fn starting_first(mut spec: Spec) -> Spec {
+    spec.set_update_order("start-first");
+    spec
 }
 
-fn mount(kind: &str, source: &str, read_only: bool) -> Value {
-    json!({ "Type": kind, "Source": source, "ReadOnly": read_only })
+/// Plans for the first service. Its storage has data on w1.
+fn plan(facts: &StorageFacts, change: &ServiceChange) -> ServicePlan {
+    let mut facts = facts.clone();
+    let service = facts.swarm.services[0].clone();
+    answer(&mut facts, &["w1"], |facts| {
+        ServicePlan::new(&service, change, facts).storage
+    });
+    ServicePlan::new(&service, change, &facts)
 }
 
-/// Checks a service whose task runs on `node`. The node `run` stands for a task of `swarmer run` instead.
-fn check(service: &Service, node: &str, change: &ServiceChange) -> ChangeCheck {
-    let nodes = [
-        ("n1", "active"),
-        ("n2", "active"),
-        ("paused", "pause"),
-        ("dead", "active"),
-    ];
-    let task = [Task {
-        node: node.into(),
-        state: "running".into(),
-        container: "c".into(),
-        is_wanted: true,
-        ..Task::default()
-    }];
-    let (tasks, run_tasks) = task.split_at(usize::from(node != "run"));
-    let state = ServiceState {
-        service,
-        tasks,
-        run_tasks,
-        nodes: &nodes
-            .map(|(id, state)| Node(json!({ "ID": id, "Spec": { "Availability": state } }))),
-        is_reachable: &|id| id != "dead",
-    };
-    state.check(change, Vec::new())
-}
-
-fn scale(service: &Service, replicas: u64) -> ChangeCheck {
-    check(service, "n1", &ServiceChange::Replicas(replicas))
-}
-
-/// Whether the order is a risk, and the number of other risks. `None`: the change is refused.
-fn outline(check: &ChangeCheck) -> Option<(bool, usize)> {
-    let outline = (check.start_first_risk.is_some(), check.risks.len());
-    check.refusal.is_none().then_some(outline)
+/// The codes of the risks, or the refusal.
+fn verdict(facts: &StorageFacts, change: &ServiceChange) -> String {
+    let check = plan(facts, change).check();
+    let codes = Accepted::of(&check.all_risks());
+    for code in &codes.0 {
+        let acceptance = ProblemCode::from(code.clone()).acceptance();
+        assert_eq!(
+            acceptance,
+            Some(Acceptance::Once),
+            "--yes must not accept {code}"
+        );
+    }
+    check.refusal.map_or(codes.to_string(), |refusal| {
+        format!("{}. {}", refusal.problem, refusal.next)
+    })
 }
 
 #[test]
-fn replacing_a_task_asks_before_it_adds_a_writer_or_leaves_data_behind() {
-    let volume = mount("volume", "db", false);
-    let reader = mount("volume", "db", true);
-    for (mount, constraint, node, expected, may_restart) in [
-        (&volume, PIN, "n1", (true, 0), true),
-        (&volume, "node.hostname == a", "n1", (true, 0), true),
-        // moby/moby#25446
-        (&volume, "node.role == worker", "n1", (true, 1), true),
-        (&volume, PIN, "paused", (true, 1), false),
-        (&volume, PIN, "dead", (true, 1), false),
-        (&reader, PIN, "dead", (false, 0), true),
+fn k1_replacing_a_task_asks_before_it_adds_a_writer_or_strands_the_service() {
+    let db = starting_first(spec("shop_db", volume("db"), 1, &[PIN]));
+    let mut facts = cluster(&[(&db, &["w1"])]);
+    let check = plan(&facts, &Restart).check();
+    assert!(check.start_first_risk.is_some() && check.risks.is_empty());
+    assert_eq!(verdict(&facts, &Stop), "");
+    facts.swarm.suspect_nodes.insert("w1".into());
+    assert_eq!(
+        verdict(&facts, &Image("db:2".into())),
+        "data_stranded,writer_added"
+    );
+    assert!(
+        verdict(&facts, &Restart).contains("was not changed. shop_db has its data in db on w1")
+    );
+    assert!(
+        Accepted::parse("data_stranded,writer_added")
+            .admit(plan(&facts, &Restart))
+            .is_err()
+    );
+}
+
+#[test]
+fn v10_a_service_of_plain_docker_is_adopted_before_it_is_changed() {
+    for (mount, constraint) in [
+        (volume("db"), PIN),
+        (
+            directory("/srv/db"),
+            "node.labels.swarmer.machine.w1 == id-w1",
+        ),
     ] {
-        let service = service(1, mount, constraint);
-        let found = [Image("db:2".into()), Restart];
-        let found = found.map(|change| outline(&check(&service, node, &change)));
-        let expected = [Some(expected), may_restart.then_some(expected)];
-        assert_eq!(found, expected, "{mount} {constraint} {node}");
+        let facts = cluster(&[(&spec("shop_db", mount, 1, &[]), &["w1"])]);
+        for change in [Restart, Stop, Replicas(0)] {
+            let written = plan(&facts, &change).applied_to(&facts.swarm.services[0]);
+            assert_eq!(Vec::from_iter(written.constraints()), [constraint]);
+            assert_eq!(verdict(&facts, &change), "");
+        }
     }
+    let mut facts = cluster(&[(&spec("shop_db", volume("db"), 1, &[]), &["w1"])]);
+    facts.pins.unpinned.insert("db".into(), Volume::default());
+    assert_eq!(verdict(&facts, &Restart), "data_not_pinned");
 }
 
 #[test]
 fn a_rollback_is_checked_with_the_previous_count_and_rollback_policy() {
     for (replicas, image, order, expected) in [
-        (2, None, "start-first", (false, 1)),
-        (1, Some("db:1"), "stop-first", (false, 0)),
-        (1, Some("db:1"), "start-first", (true, 0)),
+        (2, "db@sha256:1", "stop-first", "writer_added"),
+        (1, "db:0", "stop-first", ""),
+        (1, "db:0", "start-first", "writer_added"),
     ] {
-        let volume = mount("volume", "db", false);
-        let mut previous = service(replicas, &volume, PIN)["Spec"].take();
-        previous["RollbackConfig"]["Order"] = json!(order);
-        if let Some(image) = image {
-            previous["TaskTemplate"]["ContainerSpec"]["Image"] = json!(image);
-        }
-        let mut service = service(1, &volume, PIN);
-        assert_eq!(check(&service, "n1", &RollBack), ChangeCheck::default());
-        service["PreviousSpec"] = previous;
-        let found = outline(&check(&service, "n1", &RollBack));
-        assert_eq!(found, Some(expected), "{service}");
+        let mut facts = cluster(&[(&spec("shop_db", volume("db"), 1, &[PIN]), &["w1"])]);
+        assert_eq!(verdict(&facts, &RollBack), "");
+        let mut previous = spec("shop_db", volume("db"), replicas, &[]);
+        previous.set_rollback_order(order);
+        previous.set_image(image);
+        facts.swarm.services[0]["PreviousSpec"] = previous.0;
+        assert_eq!(verdict(&facts, &RollBack), expected);
+        let written = plan(&facts, &RollBack).applied_to(&facts.swarm.services[0]);
+        assert!(written.has_constraint(PIN) && written.image() == image);
     }
 }
 
 #[test]
 fn a_scheduled_job_is_neither_scaled_nor_restarted() {
-    let mut job = service(0, &mount("volume", "db", false), PIN);
-    let restarted = check(&job, "n1", &Restart).refusal.unwrap();
-    assert_eq!(restarted.problem, "db has no replicas");
-    job["Spec"]["Labels"] = json!({ "swarmer.cron": "@daily" });
-    let scaled = scale(&job, 1).refusal.unwrap();
-    assert_eq!(scaled.problem, "db cannot be scaled: it is a scheduled job");
-    let restarted = check(&job, "n1", &Restart).refusal.unwrap();
-    assert!(restarted.next.contains("`swarmer job run db`"));
-    assert_eq!(
-        check(&job, "n1", &Image("db:2".into())),
-        ChangeCheck::default()
-    );
-    assert!(scale(&job, 0).refusal.is_some());
-    job["Spec"]["Mode"]["Replicated"]["Replicas"] = json!(1);
-    assert_eq!(scale(&job, 0), ChangeCheck::default());
+    let mut job = spec("shop_db", volume("db"), 0, &[PIN]);
+    let of = |job: &Spec, change| verdict(&cluster(&[(job, &[])]), &change);
+    assert!(of(&job, Restart).starts_with("shop_db has no replicas"));
+    job.set_label("swarmer.cron", "@daily");
+    assert!(of(&job, Replicas(0)).starts_with("shop_db cannot be scaled: it is a scheduled job"));
+    assert!(of(&job, Restart).contains("`swarmer job run shop_db`"));
+    assert_eq!(of(&job, Image("db:2".into())), "");
+    job.set_replicas(1);
+    assert_eq!(of(&job, Replicas(0)), "");
+    for (mode, expected) in [
+        ("Global", "a global service"),
+        ("ReplicatedJob", "it is a job"),
+    ] {
+        job = Spec(json!({ "Mode": { mode: {} } }));
+        assert!(of(&job, Replicas(2)).contains(expected));
+    }
 }
 
 #[test]
 fn scaling_asks_before_it_adds_a_second_writer() {
-    for (mount, from, to, risks) in [
+    let with = |mut mount: Value, key: &str, value: Value| {
+        mount[key] = value;
+        mount
+    };
+    for (mount, from, to, is_risk) in [
         // moby/moby#26445
-        (mount("volume", "db", false), 1, 2, 1),
-        (mount("volume", "db", false), 0, 3, 1),
-        (mount("volume", "db", false), 0, 1, 0),
-        (mount("volume", "db", false), 3, 2, 0),
-        (mount("volume", "db", true), 1, 2, 0),
-        (mount("volume", "", false), 1, 2, 0),
+        (volume("db"), 1, 2, true),
+        (volume("db"), 0, 3, true),
+        (volume("db"), 0, 1, false),
+        (volume("db"), 3, 2, false),
+        (with(volume("db"), "ReadOnly", json!(true)), 1, 2, false),
+        (
+            with(volume("files"), "Target", json!("/app/uploads")),
+            1,
+            2,
+            false,
+        ),
+        (volume(""), 1, 2, false),
         // colinmollenhour/mariadb-galera-swarm#69
-        (mount("volume", "db-{{.Task.Slot}}", false), 1, 2, 0),
-        (mount("volume", "{{.Service.Name}}", false), 1, 2, 1),
-        (mount("bind", "/srv/db", false), 1, 2, 1),
-        (mount("bind", "/run/docker.sock", false), 1, 2, 0),
+        (volume("db-{{.Task.Slot}}"), 1, 2, false),
+        (volume("{{.Service.Name}}"), 1, 2, true),
+        (directory("/srv/db"), 1, 2, true),
+        (directory("/run/docker.sock"), 1, 2, false),
     ] {
-        let found = outline(&scale(&service(from, &mount, PIN), to));
-        assert_eq!(found, Some((false, risks)), "{mount} from {from} to {to}");
-    }
-    let stopped = service(0, &mount("volume", "db", false), PIN);
-    let beside_run = check(&stopped, "run", &ServiceChange::Replicas(1));
-    assert_eq!(outline(&beside_run), Some((false, 1)));
-    for (mode, expected) in [("Global", "global"), ("ReplicatedJob", "job")] {
-        let refused = scale(&Service(json!({ "Spec": { "Mode": { mode: {} } } })), 2);
-        assert!(refused.refusal.unwrap().problem.contains(expected));
+        let facts = cluster(&[(&spec("shop_db", mount.clone(), from, &[]), &[])]);
+        let expected = if is_risk { "writer_added" } else { "" };
+        assert_eq!(
+            verdict(&facts, &Replicas(to)),
+            expected,
+            "{mount} from {from} to {to}"
+        );
     }
 }
 
 #[test]
-fn k1_each_risk_of_a_change_has_a_code_that_yes_accepts() {
-    let update = Image("db:2".into());
-    let two = ServiceChange::Replicas(2);
-    for (constraint, node, change, expected) in [
-        (PIN, "n1", &ServiceChange::Stop, ""),
-        (PIN, "n1", &two, "writer_added"),
-        (PIN, "n1", &Restart, "writer_added"),
-        (PIN, "dead", &update, "data_stranded,writer_added"),
-        ("", "n1", &ServiceChange::Stop, "data_not_pinned"),
-    ] {
-        let service = service(1, &mount("volume", "db", false), constraint);
-        let codes = Accepted::of(&check(&service, node, change).all_risks());
-        assert_eq!(codes.to_string(), expected, "{change:?} on {node}");
-        for code in &codes.0 {
-            assert_eq!(
-                ProblemCode::from(code.clone()).acceptance(),
-                Some(Acceptance::Yes)
-            );
-        }
-    }
+fn a_service_does_not_start_beside_a_run_of_itself() {
+    let mut db = spec("shop_db", volume("db"), 1, &[PIN]);
+    let run = spec("shop_db-run-0123456789ab", volume("db"), 1, &[PIN]);
+    assert_eq!(
+        verdict(&cluster(&[(&db, &["w1"]), (&run, &["w1"])]), &Restart),
+        ""
+    );
+    db.stop(1);
+    assert_eq!(
+        verdict(&cluster(&[(&db, &[]), (&run, &["w1"])]), &Start),
+        "writer_added"
+    );
+    assert_eq!(verdict(&cluster(&[(&db, &[]), (&run, &[])]), &Start), "");
 }

@@ -115,16 +115,6 @@ fn a_volume_that_a_node_has_with_other_options_is_refused() {
 }
 
 #[test]
-fn a_second_stack_on_a_volume_is_reported_until_it_has_been_deployed() {
-    let data = mount(&Value::Null);
-    let stack = shop(&data, Value::Null);
-    let [own, other] =
-        ["shop", "staging"].map(|name| Service(json!({ "Spec": service(name, &data) })));
-    assert_eq!(other_writers(&stack, std::slice::from_ref(&other)).len(), 1);
-    assert_eq!(other_writers(&stack, &[own, other]), []);
-}
-
-#[test]
 fn an_external_volume_is_looked_up_only_when_the_stack_begins_to_mount_it() {
     let external = |source: &str| json!({ "Type": "volume", "Source": source });
     for (wanted, present, expected) in [

@@ -5,7 +5,8 @@ use std::collections::BTreeSet;
 use serde_json::json;
 
 use super::{Act, StackPlan, StackProblem};
-use crate::problem_code::{Acceptance, ProblemCode};
+use crate::problem_code::Acceptance;
+use crate::risks::Reviewed;
 use crate::risks::Risk;
 use crate::spec::checksum::checksum;
 
@@ -18,11 +19,16 @@ impl StackProblem {
     }
 }
 
+impl Reviewed for StackPlan {
+    fn problems(&self) -> &[StackProblem] {
+        &self.problems
+    }
+}
+
 impl StackPlan {
     /// Marks the problems that are risks, and drops those whose acceptance is `remembered`. A deploy that brings no
     /// new files (`is_release`) repeats a project that has run before, so what describes the project is no risk.
     pub fn mark_risks(&mut self, is_release: bool, remembered: &BTreeSet<u64>) {
-        let is_rollback = self.back_to.is_some();
         let is_remembered = |problem: &StackProblem| {
             let key = problem.remembered_as();
             !problem.fails && key.is_some_and(|key| remembered.contains(&key))
@@ -32,18 +38,13 @@ impl StackPlan {
             problem.is_risk |= match problem.code.acceptance() {
                 None => false,
                 Some(Acceptance::Remembered) => is_release,
-                // Returning to the earlier host names is the purpose of a rollback.
-                Some(_) => !(is_rollback && problem.code == ProblemCode::HostDropped),
+                Some(_) => true,
             };
         }
     }
 
     pub fn risks(&self) -> Vec<Risk> {
-        self.problems
-            .iter()
-            .filter(|problem| problem.is_risk)
-            .map(|problem| Risk::new(problem.code.clone(), &problem.what))
-            .collect()
+        Reviewed::risks(self)
     }
 
     pub fn warnings(&self) -> impl Iterator<Item = &StackProblem> {
@@ -57,7 +58,11 @@ impl StackPlan {
     pub fn identify(&mut self, newest_deploy: Option<u64>) {
         let services = self.services.iter().filter_map(|service| {
             let mut keys = service.keys();
-            keys.retain(|key| !key.starts_with("deploy.placement"));
+            // A dry run pulls no image, so it may not know the volumes of a new one.
+            let has_new_image = keys.iter().any(|key| key == "image");
+            keys.retain(|key| {
+                !(key.starts_with("deploy.placement") || has_new_image && key == "volumes")
+            });
             let has_effect = match service.act {
                 Act::Create | Act::Remove => true,
                 Act::Update => !keys.is_empty(),
@@ -79,6 +84,7 @@ impl StackPlan {
 mod tests {
     use super::super::{Change, ServiceChanges};
     use super::*;
+    use crate::problem_code::ProblemCode;
     use crate::risks::Accepted;
 
     fn problem(code: ProblemCode, service: &str) -> StackProblem {
@@ -90,12 +96,11 @@ mod tests {
         let accepted =
             |service| BTreeSet::from_iter(problem(ProblemCode::PortOfSsh, service).remembered_as());
         let all = "data_missing,host_dropped,port_of_ssh";
-        for (is_release, back_to, remembered, expected) in [
-            (true, None, BTreeSet::new(), all),
-            (true, None, accepted("git"), "data_missing,host_dropped"),
-            (true, None, accepted("other"), all),
-            (false, None, BTreeSet::new(), "data_missing,host_dropped"),
-            (false, Some(3), BTreeSet::new(), "data_missing"),
+        for (is_release, remembered, expected) in [
+            (true, BTreeSet::new(), all),
+            (true, accepted("git"), "data_missing,host_dropped"),
+            (true, accepted("other"), all),
+            (false, BTreeSet::new(), "data_missing,host_dropped"),
         ] {
             let codes = [
                 ProblemCode::DataMissing,
@@ -105,7 +110,6 @@ mod tests {
             ];
             let mut plan = StackPlan {
                 problems: codes.map(|code| problem(code, "git")).into(),
-                back_to,
                 ..StackPlan::default()
             };
             plan.mark_risks(is_release, &remembered);

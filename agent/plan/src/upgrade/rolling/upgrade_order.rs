@@ -5,7 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use swarmer_core::model::{ClusterStatus, MemberSummary, NodeId, Role, text};
+use swarmer_core::model::{ClusterStatus, MemberSummary, NodeId, Role};
 
 use super::in_place::{self, HostUpdate};
 use super::{Driver, Machine, RollingUpgrade, UpgradeState, UpgradeStep, known_failures};
@@ -165,14 +165,5 @@ fn left_out(status: &ClusterStatus, member: &MemberSummary, accepted: bool) -> O
             "it is the only server: keys, tokens and the CA would be lost with it".to_owned(),
         );
     }
-    let volumes = local::only_on(status, &member.name);
-    if volumes.is_empty() {
-        let lost = unmovable::lost_with(status, member);
-        return Some(format!("no other node has the data in {}", lost.first()?));
-    }
-    let volumes: Vec<&str> = volumes.iter().map(String::as_str).collect();
-    Some(format!(
-        "no other node has the data in its Docker volumes: {}",
-        text::list(&volumes)
-    ))
+    unmovable::only_copies(status, member)
 }

@@ -37,7 +37,7 @@ fn deploys_keep_the_data_in_place(server: &Server) -> Result<()> {
     let acts: Vec<_> = services.map(|service| &service["act"]).collect();
     ensure!(acts == ["keep"; 4], "{plan}");
     let plan = server.json("deploy archive.yml --dry-run")?.to_string();
-    ensure!(plan.contains("node.hostname == s1"), "{plan}");
+    ensure!(plan.contains("node.labels.swarmer.machine.s1 =="), "{plan}");
     Ok(())
 }
 

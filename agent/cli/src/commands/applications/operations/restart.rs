@@ -12,7 +12,6 @@ use swarmer_plan::operations::restart::{Progress, is_too_early, progress};
 use swarmer_plan::operations::selection::{display_name, name};
 use swarmer_plan::operations::stop::StopProgress;
 use swarmer_plan::operations::task::Task;
-use swarmer_plan::problem_code::ProblemCode;
 use swarmer_plan::risks::Risk;
 use swarmer_plan::spec::json::container_spec;
 use swarmer_plan::spec::node::find_node;
@@ -173,7 +172,7 @@ pub(crate) async fn restart(
             until: Until::Settled,
         });
     }
-    let confirmation = confirm("Restart anyway", &risks, changes.len(), options)?;
+    let confirmation = confirm("Restart anyway", &risks, options)?;
     carry_out(&services, &changes, &confirmation, options, connect.json()).await?;
     report(changes.iter(), connect.json())
 }
@@ -209,7 +208,7 @@ pub(crate) async fn scale(
             },
         });
     }
-    let confirmation = confirm("Scale anyway", &risks, changes.len(), options)?;
+    let confirmation = confirm("Scale anyway", &risks, options)?;
     carry_out(&services, &changes, &confirmation, options, connect.json()).await?;
     report(changes.iter(), connect.json())
 }
@@ -228,11 +227,11 @@ pub(super) async fn check(
     }
 }
 
-/// Asks once for the risks of a command that changes this number of services.
+/// Asks once for all risks of a command.
 pub(super) fn confirm(
     act: &str,
     risks: &[Risk],
-    changes: usize,
+
     options: &Options,
 ) -> Result<Confirmation, Failure> {
     let question = Question {
@@ -240,15 +239,7 @@ pub(super) fn confirm(
         is_always_asked: false,
         accept: &options.accept,
     };
-    let mut confirmation = options.yes.confirm_risks(&question, risks)?;
-    // Services that share a volume may start together, but the server gets their requests one at a time.
-    if changes > 1 {
-        confirmation
-            .accepted
-            .0
-            .insert(ProblemCode::WriterAdded.into());
-    }
-    Ok(confirmation)
+    options.yes.confirm_risks(&question, risks)
 }
 
 pub(super) async fn carry_out(

@@ -11,6 +11,8 @@ use serde_json::{Value, json};
 use swarmer_plan::operations::run::mounts::Mount;
 use swarmer_plan::operations::run::{MainProcess, Overrides, SHELL};
 use swarmer_plan::operations::start_check;
+use swarmer_plan::problem_code::ProblemCode;
+use swarmer_plan::risks::Risk;
 use swarmer_plan::spec::Service;
 use swarmer_plan::spec::json::string;
 use swarmer_plan::spec::one_off::DETACHED;
@@ -27,6 +29,7 @@ use crate::client::connect::Connect;
 use crate::client::project::ProjectOptions;
 use crate::failure::Failure;
 use crate::terminal::consent::Consent;
+use crate::terminal::risks::{Accept, Question};
 use crate::terminal::signals::{Signals, ended_by};
 use crate::terminal::{output, progress};
 
@@ -51,6 +54,8 @@ pub struct Arguments {
     /// Do not ask for confirmation
     #[arg(short, long, action = SetTrue)]
     yes: Consent,
+    #[command(flatten)]
+    accept: Accept,
     /// Accepted for compatibility with Compose: the container is always removed
     #[arg(long = "rm")]
     _rm: bool,
@@ -115,12 +120,23 @@ pub(crate) async fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<
         .iter()
         .map(Service::spec)
         .find(|spec| spec.name() == service.name());
-    let mut risks = Vec::from_iter(deployed.and_then(start_check::missing_data));
-    risks.extend(command.runner.plan.risk());
-    if !risks.is_empty() && !arguments.yes.is_given() {
+    let missing = deployed.and_then(start_check::missing_data);
+    let missing = missing.map(|what| Risk::new(ProblemCode::DataMissing, what));
+    let question = Question {
+        act: "Run it anyway",
+        is_always_asked: false,
+        accept: &arguments.accept,
+    };
+    arguments.yes.confirm_risks(&question, missing.as_slice())?;
+    if let Some(risk) = command
+        .runner
+        .plan
+        .risk()
+        .filter(|_| !arguments.yes.is_given())
+    {
         arguments
             .yes
-            .confirm("Run it anyway", &risks, connect.json())?;
+            .confirm(question.act, &[risk], connect.json())?;
     }
     if arguments.process.detach {
         return command.detach(connect.json()).await;

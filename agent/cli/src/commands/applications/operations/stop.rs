@@ -90,8 +90,8 @@ pub(crate) async fn stop(arguments: &StopArguments, connect: &Connect<'_>) -> Re
             until: Until::Stopped,
         });
     }
-    let count = steps.values().flatten().count();
-    let confirmation = confirm("Stop anyway", &risks, count, options)?;
+
+    let confirmation = confirm("Stop anyway", &risks, options)?;
     for (rank, changes) in steps.iter().rev() {
         carry_out(&services, changes, &confirmation, options, connect.json()).await?;
         if *rank == usize::MAX {
@@ -194,8 +194,8 @@ pub(crate) async fn start(
                 },
             });
     }
-    let count = steps.values().flatten().count();
-    let confirmation = confirm("Start anyway", &risks, count, options)?;
+
+    let confirmation = confirm("Start anyway", &risks, options)?;
     for (position, changes) in steps.values().enumerate() {
         let Err(failure) =
             carry_out(&services, changes, &confirmation, options, connect.json()).await

@@ -1,9 +1,8 @@
-//! Finds the risks of a deploy that looks like a mistake: an input has vanished, the project is another one, or a
-//! volume would be replaced by an empty one.
+//! Finds the risks of a deploy that looks like a mistake: an input has vanished, or the project is another one.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use swarmer_compose::{LoadedProject, Translation};
+use swarmer_compose::LoadedProject;
 use swarmer_plan::deploys::inputs::{Comparison, ProjectInputs};
 use swarmer_plan::deploys::project::UpRequest;
 use swarmer_plan::problem_code::ProblemCode;
@@ -62,16 +61,10 @@ pub(super) fn differing_variables(
         .collect()
 }
 
-pub(super) fn find(
-    session: &Session,
-    translation: &Translation,
-    request: &UpRequest,
-    plan: &StackPlan,
-) -> Vec<StackProblem> {
+pub(super) fn find(session: &Session, request: &UpRequest, plan: &StackPlan) -> Vec<StackProblem> {
     changed_inputs(session, request, plan)
         .into_iter()
         .map(|what| StackProblem::warning(ProblemCode::InputsChanged, what))
-        .chain(replaced_volumes(session, translation))
         .collect()
 }
 
@@ -97,24 +90,4 @@ fn changed_inputs(session: &Session, request: &UpRequest, plan: &StackPlan) -> V
     };
     let mistakes = comparison.input_checks(&request.stack, plan);
     mistakes.iter().map(|text| clean(text)).collect()
-}
-
-/// If one volume goes and another comes, something was probably renamed, and a database would start empty.
-fn replaced_volumes(session: &Session, translation: &Translation) -> Option<StackProblem> {
-    let old = session.abandoned_volumes(translation);
-    let names = translation
-        .volumes
-        .iter()
-        .map(|volume| volume.name.as_str());
-    let new: Vec<&str> = names
-        .filter(|name| !session.state.pinned.contains(*name))
-        .collect();
-    (!old.is_empty() && !new.is_empty()).then(|| {
-        let what = format!(
-            "The project starts with the new {} instead of the data in {}.",
-            new.join(", "),
-            old.join(", ")
-        );
-        StackProblem::warning(ProblemCode::VolumeReplaced, what)
-    })
 }

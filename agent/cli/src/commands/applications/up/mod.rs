@@ -75,7 +75,7 @@ pub struct Arguments {
     /// Show the whole plan with all notes, as --dry-run does, and each step of the deploy
     #[arg(short, long)]
     verbose: bool,
-    /// Ask no questions, and confirm --convert, replaced volumes, missing data and missing inputs. Pipelines are safer without it. Ports are still published only with --publish
+    /// Ask no questions, and confirm --convert and missing inputs. Pipelines are safer without it. Ports are still published only with --publish
     #[arg(short, long, action = SetTrue)]
     yes: Consent,
     #[command(flatten)]
@@ -173,7 +173,7 @@ async fn deploy(arguments: &Arguments, connect: &Connect<'_>) -> Result<(), Fail
     if let Some(missing) = missing_commit {
         missing.add_to(&request.stack, &plan, &mut found, &mut news);
     }
-    found.extend(input_checks::find(&session, &translation, &request, &plan));
+    found.extend(input_checks::find(&session, &request, &plan));
     found.extend(risks::find(arguments, connect, &session, &request, &plan).await);
     found.extend(source_data::find(connect, is_operator, &translation, &plan).await);
     found.extend(data.risks.iter().cloned());
@@ -243,6 +243,7 @@ async fn open_session(arguments: &Arguments, connect: &Connect<'_>) -> Result<Se
     }
     let mut session = Session::open(connect, project).await?;
     session.variables = options.stored.revision;
+    session.has_default_name = arguments.project.name.is_none();
     if let Some(deployed) = session.last_inputs().and_then(|inputs| inputs.git) {
         let found = Removals::find(&options, &session.project.directory, &deployed.commit);
         session.removals = found.unwrap_or_default();

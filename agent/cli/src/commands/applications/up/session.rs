@@ -31,6 +31,8 @@ pub(super) struct Session {
     /// The revision of the stored variables with which the project was loaded, or 0.
     pub(super) variables: u64,
     pub(super) removals: Removals,
+    /// The command has no `--name`.
+    pub(super) has_default_name: bool,
 }
 
 impl Session {
@@ -76,6 +78,7 @@ impl Session {
             selected: None,
             variables: 0,
             removals: Removals::default(),
+            has_default_name: false,
         })
     }
 
@@ -89,6 +92,7 @@ impl Session {
             selected: None,
             variables: 0,
             removals: Removals::default(),
+            has_default_name: false,
         }
     }
 
@@ -235,6 +239,7 @@ impl Session {
             started: self.state.now,
             variables: self.variables,
             removed_hosts: self.removals.hosts.clone(),
+            has_default_name: self.has_default_name,
             orphans: self
                 .state
                 .services

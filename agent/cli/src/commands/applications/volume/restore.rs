@@ -68,7 +68,7 @@ impl RestoreArguments {
         costs.extend(risks.iter().map(Risk::to_string));
         let flags = self.accept.missing_flags(risks, true);
         self.yes.confirm_or_add(&flags, act, &costs, json)?;
-        Ok(Accepted::of(risks))
+        Ok(self.accept.and(risks))
     }
 }
 
@@ -94,9 +94,14 @@ pub(super) async fn run(
     // The request names the confirmed backup, so the server cannot tell whether the user has chosen it.
     let held = details.summary.backup_health.held.as_slice();
     let risks = loss_risks(arguments.backup.is_none().then_some((held, time)));
-    arguments.confirm(&format!("Restore {volume}"), costs, &risks, json)?;
+    let accepted = arguments.confirm(&format!("Restore {volume}"), costs, &risks, json)?;
     let earlier = undo_state(client, volume).await.unwrap_or_default().next;
-    connect::put(client, &(path("-restore", volume) + &query), "").await?;
+    connect::put(
+        client,
+        &format!("{}{query}&accept={accepted}", path("-restore", volume)),
+        "",
+    )
+    .await?;
     let done = wait_for_job(client, volume, VolumeJobKind::Restore).await?;
     restarted::wait(client, std::slice::from_ref(&done)).await;
     if json {

@@ -7,14 +7,14 @@ use swarmer_core::config::Secret;
 use swarmer_plan::deploys::project::ImageAnswer;
 use swarmer_plan::spec::Spec;
 use swarmer_plan::spec::choices::{HealthTiming, ImageFacts, is_shell_command};
+use swarmer_plan::spec::image::registry_of;
 use swarmer_plan::spec::json::{items, string};
-use swarmer_plan::volumes::declared_volumes;
+use swarmer_plan::storage::declared_volumes;
 use swarmer_runtime::http_client::escape_path;
 
 use crate::docker::error::EngineError;
 use crate::docker::image_copies::TRANSFER_TIMEOUT;
 use crate::docker::local::LocalEngine;
-use crate::docker::specs::registry_of;
 
 /// A `RUN` instruction, and the commands of the usual base images.
 const SHELL_STEPS: [&str; 5] = [

@@ -98,7 +98,7 @@ async fn a_deleted_tag_is_not_missing_while_the_registry_has_the_running_digest(
         let failure = failure.unwrap();
         assert_eq!(failure.is_missing, is_missing, "{running}");
         assert_eq!(wanted.image(), running);
-        // The executor plans again without asking the nodes, so the planner itself must not refuse.
+        // A node may still have the image.
         assert!(
             !failure
                 .problem("web", &wanted, &StackOptions::default())

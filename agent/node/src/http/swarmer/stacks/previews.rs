@@ -42,10 +42,11 @@ pub(crate) async fn remove(api: Api, request: Request) -> Outcome {
     if !is_claimed {
         return Ok(Reply::json(&answer));
     }
-    answer.removed = match remove_stack(&api, &request, stack, true).await {
-        Err(Problem::Missing(_)) => Vec::new(),
-        removed => removed?,
-    };
+    answer.removed =
+        match remove_stack(&api, &request, stack, true, request.query.has("purge")).await {
+            Err(Problem::Missing(_)) => Vec::new(),
+            removed => removed?,
+        };
     if request.query.has("purge") {
         let store = api.shared_store();
         let purge = Purge {

@@ -10,6 +10,7 @@ use swarmer_cluster::peers::inventory;
 use swarmer_core::model::Subject;
 use swarmer_http::base::{Outcome, Problem, Reply, Request, parse_uint};
 use swarmer_plan::access::previews::claimed_by;
+use swarmer_plan::deploys::options::{RequestOptions, StackOptions};
 use swarmer_plan::deploys::project::{
     Command, DiscardedVolume, ImageAnswer, ImageRequest, PROJECTS, ProjectState, UpRequest,
     own_volumes, validate,
@@ -30,7 +31,6 @@ use super::{Source, name, parsed, submit};
 use crate::deploys::admission::Project;
 use crate::deploys::{Content, other_declarer};
 use crate::docker::stacks::images::facts;
-use crate::docker::{DeployContext, StackOptions};
 use crate::http::Api;
 use crate::proxy::{self};
 use crate::volumes::discard;
@@ -123,6 +123,11 @@ pub(crate) async fn up(api: Api, request: Request) -> Outcome {
     if let Some(others) = &others {
         input.stack.keep_variables_of(others);
     }
+    let checkout = input.inputs.as_ref().and_then(|inputs| inputs.git.as_ref());
+    let deploys = api.parts().deploys()?;
+    let checkout = checkout.filter(|_| input.has_default_name);
+    let mut predecessors = checkout.map_or_default(|checkout| deploys.predecessors(name, checkout));
+    predecessors.retain(|other| api.sees_stack(&request, Some(other)));
     let removed = input.orphans.iter().filter(|_| input.remove_orphans);
     let options = StackOptions {
         command: Command::Up,
@@ -132,11 +137,14 @@ pub(crate) async fn up(api: Api, request: Request) -> Outcome {
         skipped: skipped.unwrap_or_default(),
         settings: Some(input.settings),
         others,
-        context: DeployContext {
+        request: RequestOptions {
             pull: input.pull,
             unbuilt: input.unbuilt,
             variables: input.variables,
-            ..DeployContext::default()
+            orphans: input.orphans,
+            removed_hosts: input.removed_hosts,
+            predecessors,
+            ..RequestOptions::default()
         },
         ..StackOptions::default()
     };
@@ -144,7 +152,6 @@ pub(crate) async fn up(api: Api, request: Request) -> Outcome {
         previous: input.previous,
         started: input.started,
         adopts_commit: !input.is_partial && !input.is_older_commit,
-        orphans: input.orphans,
         risks: input.risks,
         proxy,
     };
@@ -262,9 +269,7 @@ pub(crate) async fn discard_volumes(api: Api, request: Request) -> Outcome {
         let why = format!("stack {stack} is running: remove it before its volumes");
         return Err(Problem::Bad(why));
     }
-    deploys
-        .change_host_directories(|known| drop(known.by_stack.remove(stack)))
-        .await?;
+    deploys.forget_storage(stack).await?;
     let record = store.state().get(PROJECTS.named(stack))?;
     let results = record.volumes.into_iter().map(|name| async move {
         let mut volume = DiscardedVolume {

@@ -1,11 +1,13 @@
 //! The routes of `swarmer volume restore`: in place, into a separate volume, and the undo.
 
 use std::collections::BTreeMap;
+use std::collections::BTreeSet;
 
 use swarmer_api::responses::VolumeDetails;
 use swarmer_core::model::{MemberStatus, UnixMillis};
 use swarmer_http::base::{Outcome, Problem, Reply, Request, parse_uint};
 use swarmer_plan::risks::Risk;
+use swarmer_plan::storage::given_up_by_restore;
 use swarmer_plan::volumes::{
     RestoreProgress, SeparateRestore, Volume, VolumeRequest, backup_group, check_separate_name,
     loss_risks,
@@ -13,7 +15,9 @@ use swarmer_plan::volumes::{
 use swarmer_runtime::task::clock;
 
 use super::{ask, check_versions, details, named, record_event, target};
+use crate::docker::Edit;
 use crate::http::Api;
+use crate::swarm::swarm_node_named;
 use crate::volumes::record;
 
 fn requested_time(request: &Request) -> Result<Option<UnixMillis>, Problem> {
@@ -62,6 +66,33 @@ pub(super) fn risks(
     Ok(loss_risks(restored))
 }
 
+/// Checks the consent to a restore of these volumes, and releases the services that a host directory holds elsewhere.
+pub(super) async fn admit(
+    api: &Api,
+    request: &Request,
+    risks: Vec<Risk>,
+    volumes: &BTreeSet<String>,
+) -> Result<(), Problem> {
+    let state = api.store().state();
+    let to = target(api, request)?.and_then(|node| swarm_node_named(&state, &state.name_of(node)));
+    let deploys = api.parts().deploys()?;
+    let mut held = Vec::new();
+    // The Swarm's leader makes the restore, so this server needs no engine.
+    if let Ok(facts) = deploys.storage_facts("", &BTreeMap::new()).await {
+        held = given_up_by_restore(volumes, to.as_deref(), &facts);
+    }
+    let (services, of_directories): (Vec<_>, Vec<_>) = held.into_iter().unzip();
+    request.accepted().check([risks, of_directories].concat())?;
+    for service in services {
+        let release = api.parts().manager()?.edit_service(&service, |_, spec| {
+            spec.release_from_machine();
+            Ok(Edit::Write)
+        });
+        release.await?;
+    }
+    Ok(())
+}
+
 /// Whether the volume's node is unreachable, or is no longer a member.
 pub(super) fn is_lost(api: &Api, volume: &Volume) -> bool {
     let state = api.store().state();
@@ -95,7 +126,7 @@ pub(crate) async fn in_place(api: Api, request: Request) -> Outcome {
     let lost = is_lost(&api, &volume);
     let to = target(&api, &request)?;
     let risks = risks(&api, &request, "time", &[(name.to_owned(), time)].into())?;
-    request.accepted().check(risks)?;
+    admit(&api, &request, risks, &[name.to_owned()].into()).await?;
     record_event(&api, &request, format!("restoring volume {name}")).await;
     ask(&api, name, &VolumeRequest::Restore { time, to, lost }).await
 }

@@ -186,7 +186,7 @@ async fn restore(
         exists.then_some(VolumeRequest::Restore { time, to, lost })
     })?;
     let risks = risks(api, request, "backup", &confirmed_times(request)?)?;
-    request.accepted().check(risks)?;
+    super::restores::admit(api, request, risks, &requests.keys().cloned().collect()).await?;
     start(api, request, "restoring", &requests, with_stack).await
 }
 

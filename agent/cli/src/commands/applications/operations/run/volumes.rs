@@ -7,12 +7,13 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use serde_json::{Value, json};
-use swarmer_compose::{directory_volume, mount_key};
+use swarmer_compose::mount_key;
 use swarmer_plan::operations::run::Overrides;
 use swarmer_plan::operations::run::mounts::Mount;
 use swarmer_plan::operations::selection::stack;
 use swarmer_plan::spec::Service;
 use swarmer_plan::spec::pins::{ServiceVolumes, is_name};
+use swarmer_plan::spec::volume_names::directory_volume;
 use swarmer_runtime::http_client::Request;
 
 use super::super::archive::{Source, Stamps};

@@ -1,20 +1,20 @@
 //! Decides whether a deploy may use an image that its registry does not have.
 //!
-//! The planner only warns about such an image, because the executor plans again and must not refuse what was
-//! accepted. [`refuse_unavailable`] turns the warning into a refusal once the nodes have been asked.
+//! The lookup of such an image is only a warning. [`refuse_unavailable`] turns it into a refusal once the nodes have
+//! been asked.
 
 use std::collections::BTreeSet;
 
-use swarmer_plan::problem_code::ProblemCode;
-use swarmer_plan::spec::stack::Stack;
-use swarmer_plan::spec::{Node, Spec};
-use swarmer_plan::stacks::agent_ports::{allowed_nodes, node_list};
-use swarmer_plan::stacks::stack_changes::{StackPlan, StackProblem};
+use crate::problem_code::ProblemCode;
+use crate::spec::stack::Stack;
+use crate::spec::{Node, Spec};
+use crate::stacks::agent_ports::{allowed_nodes, node_list};
+use crate::stacks::stack_changes::{StackPlan, StackProblem};
 
-use crate::docker::specs::registry_of;
+use crate::spec::image::registry_of;
 
 /// The beginning of the warning about a service's missing image.
-pub(super) fn headline(spec: &Spec) -> String {
+pub fn headline(spec: &Spec) -> String {
     let image = spec.image();
     let name = image.split_once('@').map_or(image, |(name, _)| name);
     format!(
@@ -97,8 +97,8 @@ fn eligible_nodes<'n>(spec: &Spec, nodes: &'n [Node]) -> Vec<&'n Node> {
 
 #[cfg(test)]
 mod tests {
+    use crate::stacks::stack_changes::service_changes;
     use serde_json::json;
-    use swarmer_plan::stacks::stack_changes::service_changes;
 
     use super::*;
 

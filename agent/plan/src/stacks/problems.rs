@@ -1,26 +1,27 @@
 //! Finds the problems of a stack that can be seen without asking Docker to validate it.
 
-use swarmer_plan::policy::side_effects::side_effects;
-use swarmer_plan::problem_code::ProblemCode;
-use swarmer_plan::spec::json::{container_spec, items, string};
-use swarmer_plan::spec::pins::ServiceVolumes;
-use swarmer_plan::spec::stack::Stack;
-use swarmer_plan::spec::views::NetworkView;
-use swarmer_plan::spec::{Service, Spec};
-use swarmer_plan::stacks::objects::other_writers;
-use swarmer_plan::stacks::stack_changes::StackProblem;
-use swarmer_plan::volumes;
+use crate::policy::side_effects::ambiguous_names;
+use crate::problem_code::ProblemCode;
+use crate::spec::json::{container_spec, items, string};
+use crate::spec::stack::Stack;
+use crate::spec::views::NetworkView;
+use crate::spec::{Service, Spec};
 
-use super::validation::{PublishedPort, published};
-use super::{FILES, Found, StackOptions};
+use crate::stacks::stack_changes::StackProblem;
+
+use super::found::{FILES, Found};
+use crate::deploys::options::StackOptions;
+use crate::spec::views::PortView;
+use std::collections::BTreeSet;
 
 /// Docker makes a stack's network with these drivers, and then refuses its services.
 const OF_ONE_NODE: [&str; 3] = ["bridge", "host", "none"];
 
-pub(in crate::docker) fn problems(
+pub fn problems(
     stack: &Stack,
     found: &Found,
     options: &StackOptions,
+    unedited: &BTreeSet<String>,
 ) -> Vec<StackProblem> {
     let mut fails = Vec::new();
     let absent = |name: &&String| !found.networks.contains(*name);
@@ -70,19 +71,18 @@ pub(in crate::docker) fn problems(
             .filter(|(_, file)| file.content.is_empty() && file.spec["Driver"].is_null());
         fails.extend(empty.map(|(name, _)| format!("Docker refuses the empty {kind} {name}")));
     }
-    let specs = stack.services.iter();
-    let services = specs.map(|(name, spec)| ServiceVolumes::of(name, spec));
-    let of_volumes = volumes::warnings(&services.collect::<Vec<_>>()).into_iter();
-    let notes = of_volumes
-        .chain(stack.notes.clone())
+    let notes = (stack.notes.iter().cloned())
         .map(|what| StackProblem::warning(ProblemCode::StackNote, what));
     let all = fails
         .into_iter()
         .map(|what| StackProblem::failure(ProblemCode::StackInvalid, what))
         .chain(late_ports(stack, found))
-        .chain(found.networks_of(stack).problems(options.strictness()))
-        .chain(other_writers(stack, &found.services))
-        .chain(side_effects(stack, &found.services))
+        .chain(
+            found
+                .networks_of(stack)
+                .problems(options.strictness(unedited)),
+        )
+        .chain(ambiguous_names(stack, &found.services))
         .chain(unmet_constraints(stack, found, options))
         .chain(memory(stack, found));
     all.chain(notes).collect()
@@ -94,7 +94,7 @@ fn unmet_constraints(stack: &Stack, found: &Found, options: &StackOptions) -> Ve
         let unmet = spec.unmet_constraints(&found.nodes)?;
         Some(StackProblem::warning(ProblemCode::PlacementUnmet, format!(
                 "service {name} cannot start, because no available node meets its placement constraints: {unmet}"
-            )).failing_if(options.context.back.is_some()).of_service(name.clone()))
+            )).failing_if(options.is_rollback()).of_service(name.clone()))
     });
     unmet.collect()
 }
@@ -132,7 +132,7 @@ fn wanted_ports(spec: &Spec) -> Vec<(PublishedPort, bool)> {
     ports.collect()
 }
 
-pub(in crate::docker) fn ports(spec: &Spec) -> Vec<PublishedPort> {
+pub fn ports(spec: &Spec) -> Vec<PublishedPort> {
     let ports = wanted_ports(spec).into_iter();
     ports.map(|(port, _)| port).collect()
 }
@@ -170,4 +170,13 @@ fn memory(stack: &Stack, found: &Found) -> Option<StackProblem> {
             mib(has)
         ))
     })
+}
+
+/// A port that a service publishes, with its protocol.
+pub type PublishedPort = (u64, String);
+
+/// `None`: Docker chooses one.
+pub fn published(port: PortView) -> Option<PublishedPort> {
+    let number = port.published().filter(|port| *port > 0)?;
+    Some((number, port.protocol_or_tcp().to_owned()))
 }

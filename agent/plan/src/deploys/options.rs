@@ -1,26 +1,17 @@
-//! How a stack is deployed. The options are stored with the deploy, and their context is not.
+//! How a stack is deployed.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
 
-use futures_util::future::BoxFuture;
+use crate::deploys::project::{Command, Settings};
+use crate::spec::Spec;
+use crate::spec::stack::Stack;
+use crate::stacks::objects::Strictness;
+use crate::stacks::stack_changes::changes_mode;
 use serde::{Deserialize, Serialize};
 use swarmer_core::config::Secret;
-use swarmer_plan::deploys::earlier_images::EarlierImages;
-use swarmer_plan::deploys::project::{Command, Settings};
-use swarmer_plan::image_copies::KeptImages;
-use swarmer_plan::network::encryption::OverlayDefaults;
-use swarmer_plan::policy::Admission;
-use swarmer_plan::spec::Spec;
-use swarmer_plan::spec::stack::Stack;
-use swarmer_plan::stacks::objects::Strictness;
-use swarmer_plan::stacks::stack_changes::changes_mode;
 
-use super::super::logins::LoginPlan;
-use super::super::specs::registry_of;
-
-/// Whether a deploy may write its next service.
-pub type MayContinue = Arc<dyn Fn() -> BoxFuture<'static, bool> + Send + Sync>;
+use crate::spec::image::registry_of;
+use crate::storage::Purpose;
 
 #[derive(Clone, Debug, Default)]
 pub struct RollbackOptions {
@@ -64,71 +55,72 @@ pub struct StackOptions {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub others: Option<Stack>,
     #[serde(skip)]
-    pub context: DeployContext,
+    pub request: RequestOptions,
 }
 
-/// What only the planner or the executor of a deploy needs. It is not stored.
+/// The options that only the plan of a deploy needs. They are not stored.
 #[derive(Clone, Default)]
-pub struct DeployContext {
+pub struct RequestOptions {
     /// The revision of the stored variables from which the stack was made.
     pub variables: u64,
-    /// The stack was made from the deploy with this number, which must still be the newest.
+    /// For a change of variables: the deploy from which the stack was made, and which must still be the newest.
     pub follows: Option<u64>,
-    /// For a rollback: those of `logins` that come from an earlier deploy, and not from the user.
+    /// Those of `logins` that come from an earlier deploy, and not from the user.
     pub inherited_logins: BTreeSet<Secret>,
-    pub login_plan: LoginPlan,
-    /// The deploy may start services whose data a restore has not brought back.
-    pub accepts_missing_data: bool,
-    /// The services with data that have not been edited since version 0.3.0 deployed them.
-    pub unedited: BTreeSet<String>,
-    /// What the policy has found out about a deployer's stack.
-    pub admission: Admission,
-    /// For a deployer: the services that only an operator may change.
-    pub protected: BTreeSet<String>,
     /// For `swarmer up`: the services whose image tags are looked up again. The others keep their digests.
     pub pull: BTreeSet<String>,
     /// In a dry run: the services whose images have not been built yet.
     pub unbuilt: BTreeSet<String>,
-    /// For the plan: the images that the stack can run without their own registry.
-    pub kept_images: KeptImages,
-    /// For the plan of `swarmer up`: the digests for the services that it creates.
-    pub earlier_images: EarlierImages,
-    /// For the executor, by service: the copy that the service names if its tasks are replaced.
-    pub copies: BTreeMap<String, String>,
+    /// The server may pull an image to learn its `VOLUME`s.
+    pub may_pull: bool,
+    /// For `swarmer up`: the services that are no longer in the project.
+    pub orphans: BTreeSet<String>,
+    /// See [`crate::storage::Change::removed_hosts`].
+    pub removed_hosts: BTreeSet<String>,
+    /// See [`crate::storage::Change::predecessors`].
+    pub predecessors: Vec<String>,
     /// Set for a rollback.
     pub back: Option<RollbackOptions>,
-    /// The executor reads these from the cluster's settings.
-    pub overlay: OverlayDefaults,
-    /// The services that are written even if they are unchanged, which resumes their paused updates.
-    pub resumed: BTreeSet<String>,
-    pub may_continue: Option<MayContinue>,
 }
 
 impl StackOptions {
     /// Whether these are the options of `swarmer env`, which alone repeats the services of `stack` in `others`.
-    pub(crate) fn changes_only_variables(&self, stack: &Stack) -> bool {
+    pub fn changes_only_variables(&self, stack: &Stack) -> bool {
         let mut others = self.others.iter().flat_map(|others| others.services.keys());
         others.any(|name| stack.services.contains_key(name))
     }
 
     /// Whether a service that the stack's definition lacks is removed.
-    pub(in crate::docker) fn removes(&self, service: &str) -> bool {
+    pub fn removes(&self, service: &str) -> bool {
         self.prune || self.unwanted.contains(service)
     }
 
-    pub(crate) fn strictness(&self) -> Strictness<'_> {
+    pub fn purpose(&self) -> Purpose {
+        match (&self.request.back, self.request.follows) {
+            (Some(_), _) => Purpose::Rollback,
+            (None, Some(_)) => Purpose::Operation,
+            (None, None) => Purpose::Release,
+        }
+    }
+
+    pub fn is_rollback(&self) -> bool {
+        self.request.back.is_some()
+    }
+
+    /// `unedited`: see [`super::project::ProjectRecord::unedited`].
+    pub fn strictness<'s>(&self, unedited: &'s BTreeSet<String>) -> Strictness<'s> {
         Strictness {
-            refuses: self.command == Command::Up && self.context.back.is_none(),
-            unedited: &self.context.unedited,
+            refuses: self.command == Command::Up && !self.is_rollback(),
+            unedited,
         }
     }
 
     /// Whether the service is removed and created again. `swarmer deploy` refuses a change of mode instead.
-    pub(in crate::docker) fn recreates(&self, present: Option<&Spec>, wanted: &Spec) -> bool {
+    pub fn recreates(&self, present: Option<&Spec>, wanted: &Spec) -> bool {
         self.command == Command::Up && present.is_some_and(|present| changes_mode(present, wanted))
     }
 
-    pub(crate) fn login(&self, spec: &Spec) -> Option<&str> {
+    pub fn login(&self, spec: &Spec) -> Option<&str> {
         let image = spec.image();
         let is_withheld = self.withheld_logins.contains(spec.name());
         let login = self.logins.get(registry_of(image)).filter(|_| !is_withheld);
