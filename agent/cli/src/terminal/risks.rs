@@ -154,10 +154,10 @@ mod tests {
     }
 
     #[test]
-    fn yes_accepts_only_the_risks_that_it_always_has() {
+    fn yes_accepts_no_risk_for_data() {
         let risks = [
-            ProblemCode::HostDropped,
             ProblemCode::VolumeReplaced,
+            ProblemCode::InputsChanged,
             ProblemCode::Other("of_a_newer_server".into()),
         ];
         let risks = risks.map(|code| Risk::new(code, ""));
@@ -165,15 +165,15 @@ mod tests {
             (
                 "",
                 Consent::NOT_GIVEN,
-                "host_dropped,of_a_newer_server,volume_replaced",
+                "inputs_changed,of_a_newer_server,volume_replaced",
             ),
-            ("", Consent::GIVEN, "host_dropped,of_a_newer_server"),
+            ("", Consent::GIVEN, "of_a_newer_server,volume_replaced"),
             (
-                "host_dropped,of_a_newer_server",
+                "of_a_newer_server,volume_replaced",
                 Consent::NOT_GIVEN,
-                "volume_replaced",
+                "inputs_changed",
             ),
-            ("host_dropped,of_a_newer_server", Consent::GIVEN, ""),
+            ("of_a_newer_server,volume_replaced", Consent::GIVEN, ""),
         ] {
             let codes = Vec::from_iter(Accepted::parse(codes).0);
             let left = Accept { codes }.open_risks(&risks, yes);

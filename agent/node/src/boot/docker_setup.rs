@@ -183,6 +183,11 @@ pub(super) fn deploys(joined: &Joined<'_>, server: &RaftServer) -> Arc<Deploys> 
         Arc::clone(&agent.engine),
         server.stored_deploys(agent),
         fetcher(joined),
+        Box::new(crate::volumes::Hosts {
+            store: Arc::clone(&agent.store),
+            engine: Arc::clone(&agent.engine),
+            key: server.data_key(),
+        }),
     );
     let shutdown = agent.tasks.shutdown().clone();
     let runner = Runner {

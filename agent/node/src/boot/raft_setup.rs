@@ -56,14 +56,17 @@ pub(super) struct RaftServer {
 impl RaftServer {
     /// The copies of the Swarm's state on this server's disk.
     pub(super) fn swarm_copies(&self, agent: &Agent) -> StoredCopies {
-        let key = DataKey::from_bytes(self.secrets.data_key);
+        let key = self.data_key();
         StoredCopies::new(agent.disk.clone(), key)
     }
 
     /// What was deployed, on this server's disk.
     pub(super) fn stored_deploys(&self, agent: &Agent) -> StoredCopies {
-        let key = DataKey::from_bytes(self.secrets.data_key);
-        StoredCopies::of_deploys(agent.disk.clone(), key)
+        StoredCopies::of_deploys(agent.disk.clone(), self.data_key())
+    }
+
+    pub(super) fn data_key(&self) -> DataKey {
+        DataKey::from_bytes(self.secrets.data_key)
     }
 }
 

@@ -1,5 +1,6 @@
 //! The image registry: its port, a server's images, and who may use them.
 
+use futures_util::future::BoxFuture;
 use std::sync::Arc;
 
 use rustls::pki_types::CertificateDer;
@@ -90,8 +91,13 @@ fn images(
         && let Some(server) = server
     {
         let deploys = Arc::clone(&server.deploys);
+        let stored = images.clone();
+        let config = move |image: String| -> BoxFuture<'static, _> {
+            let images = stored.clone();
+            Box::pin(async move { images.config(&image).await })
+        };
         deploys.use_registry(
-            images.clone(),
+            Box::new(config),
             ImageCopier::starter(images.clone(), Arc::clone(&engine)),
         );
         let copies = ImageCopyLoop::run(images.clone(), engine, deploys, tasks.shutdown().clone());

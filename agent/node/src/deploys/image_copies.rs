@@ -24,7 +24,6 @@ use swarmer_runtime::task::clock;
 
 use super::{Content, DeployError, Deploys};
 use crate::docker::Filter;
-use crate::registry::Images;
 
 /// The result of a copy that runs in the background.
 pub type CopyResult = Shared<BoxFuture<'static, Result<(), String>>>;
@@ -77,8 +76,8 @@ impl Copying {
 
 impl Deploys {
     /// Only a server with a registry copies images.
-    pub fn use_registry(&self, images: Images, start: StartCopy) {
-        let _ = self.images.set(images);
+    pub fn use_registry(&self, image_config: super::ImageConfig, start: StartCopy) {
+        let _ = self.image_config.set(image_config);
         let _ = self.start_copy.set(start);
     }
 

@@ -49,6 +49,7 @@ pub use planning::Planned;
 pub use policy::protected_images;
 pub use projects::PresentStack;
 pub(crate) use projects::other_declarer;
+pub use storage::{ImageConfig, StorageHosts};
 pub(crate) use supervisor::Supervisor;
 pub use undeployed::UndeployedReporter;
 pub use variable_change::ChangeRequest;
@@ -65,9 +66,8 @@ use swarmer_plan::stacks::rollback::jobs;
 use swarmer_runtime::task::clock;
 
 use crate::docker::{EngineError, LocalEngine};
-use crate::registry::Images;
+
 use crate::swarm::copies::StoredCopies;
-use crate::volumes::VolumeError;
 
 /// Fetches the content with this digest and size from a server.
 pub type Fetch =
@@ -87,8 +87,8 @@ pub enum DeployError {
     Proxy(#[from] crate::proxy::ProxyError),
     #[error(transparent)]
     Risks(#[from] NotAccepted),
-    #[error(transparent)]
-    Volume(#[from] VolumeError),
+    #[error("cannot pin a volume where its service runs: {0}")]
+    Pin(String),
     #[error("the stack has changed since the plan was confirmed")]
     PlanChanged,
     #[error("{0}")]
@@ -159,11 +159,9 @@ impl DeployError {
     /// Whether the deploy has certainly not started, and clients do not repeat their request.
     fn is_refusal(&self) -> bool {
         match self {
-            Self::Store(_)
-            | Self::Record(_)
-            | Self::Content(_)
-            | Self::Proxy(_)
-            | Self::Volume(_) => false,
+            Self::Store(_) | Self::Record(_) | Self::Content(_) | Self::Proxy(_) | Self::Pin(_) => {
+                false
+            }
             Self::Engine(error) => !error.may_pass(),
             _ => true,
         }
@@ -179,7 +177,8 @@ pub struct Deploys {
     fetch: Fetch,
     start_copy: OnceLock<StartCopy>,
     /// Only a server with a registry has this.
-    images: OnceLock<Images>,
+    image_config: OnceLock<ImageConfig>,
+    hosts: Box<dyn StorageHosts>,
     known_secrets: known_secrets::KnownSecrets,
 }
 
@@ -190,6 +189,7 @@ impl Deploys {
         engine: Arc<LocalEngine>,
         stored: StoredCopies,
         fetch: Fetch,
+        hosts: Box<dyn StorageHosts>,
     ) -> Arc<Self> {
         Arc::new(Self {
             node,
@@ -198,7 +198,8 @@ impl Deploys {
             stored,
             fetch,
             start_copy: OnceLock::new(),
-            images: OnceLock::new(),
+            image_config: OnceLock::new(),
+            hosts,
             known_secrets: known_secrets::KnownSecrets::default(),
         })
     }

@@ -3,28 +3,40 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use futures_util::future::join_all;
+use futures_util::future::{BoxFuture, join_all};
+use serde_json::Value;
 use swarmer_cluster::peers::inventory;
+use swarmer_core::model::NodeId;
 use swarmer_plan::deploys::project::PROJECTS;
 use swarmer_plan::image_copies::Copies;
 use swarmer_plan::spec::Spec;
 use swarmer_plan::stacks::observation::Observation;
 use swarmer_plan::storage::{
-    Answer, HOST_DIRECTORIES, HostDirectories, ImageVolumes, Questions, STORAGE, StackStorage,
-    StorageFacts, StoragePlan, declared_volumes, needs_tasks,
+    Answer, HOST_DIRECTORIES, HostDirectories, ImageVolumes, Question, Questions, STORAGE,
+    StackStorage, StorageFacts, StoragePlan, declared_volumes, needs_tasks,
 };
 use swarmer_plan::swarm::records::NODES;
-use swarmer_plan::volumes::{PINS, PinProgress, VOLUMES};
-use swarmer_runtime::task::clock;
+use swarmer_plan::volumes::{PINS, VOLUMES};
 
 use super::{DeployError, Deploys};
 use crate::docker::{Edit, Filter};
-use crate::volumes::{self, pinning};
 
 /// A plan waits no longer than this for the `VOLUME`s of an image that the cluster has.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(1);
-const PINNED_WITHIN: Duration = Duration::from_secs(20);
-const POLL: Duration = Duration::from_millis(100);
+
+/// Returns the configuration of an image in the cluster's registry.
+pub type ImageConfig = Box<dyn Fn(String) -> BoxFuture<'static, Option<Value>> + Send + Sync>;
+
+/// What plans need from the nodes that have storage.
+pub trait StorageHosts: Send + Sync {
+    /// Returns an answer to each question, or `None` if the node gives none.
+    fn inspect(&self, node: NodeId, questions: Vec<Question>)
+    -> BoxFuture<'_, Option<Vec<Answer>>>;
+
+    /// Pins those of the volumes that a task uses, and waits for their labels. A constraint whose label is still
+    /// missing would stop that task.
+    fn pin_used<'a>(&'a self, volumes: &'a BTreeSet<String>) -> BoxFuture<'a, Result<(), String>>;
+}
 
 impl Deploys {
     /// Observes what a change to the `wanted` services of a stack depends on, apart from their images.
@@ -87,7 +99,7 @@ impl Deploys {
         let mut unknown = Vec::new();
         for image in images {
             let name = copies.any(stack, image).unwrap_or_else(|| image.to_owned());
-            let stored = async { self.images.get()?.config(&name).await };
+            let stored = async { self.image_config.get()?(name).await };
             match tokio::time::timeout(LOOKUP_TIMEOUT, stored).await {
                 Ok(Some(config)) => {
                     drop(found.insert(image.to_owned(), declared_volumes(&config["config"])))
@@ -132,8 +144,7 @@ impl Deploys {
                     .find(|(_, id)| *id == node && !silent.contains(node));
                 let member = member.map(|(member, _)| *member);
                 let questions = questions.iter().cloned().collect();
-                requests
-                    .push(async move { volumes::inspect(&self.store, member?, questions).await });
+                requests.push(async move { self.hosts.inspect(member?, questions).await });
             }
             let answers = join_all(requests).await;
             for ((node, questions), answers) in questions.into_iter().zip(answers) {
@@ -160,27 +171,10 @@ impl Deploys {
             });
             label.await?;
         }
-        let mut pending = Vec::new();
-        for volume in &plan.new_pins {
-            if pinning::pin(&self.store, &self.engine, self.stored.key(), volume, true).await? {
-                pending.push(volume);
-            }
-        }
-        // A constraint whose label is still missing would stop the task that uses the volume.
-        let deadline = clock::now() + PINNED_WITHIN;
-        for volume in pending {
-            while pinning::progress(&self.store, &self.engine, volume).await?
-                == PinProgress::Pinning
-            {
-                if clock::now() > deadline {
-                    let why = format!(
-                        "volume {volume} is still being pinned to its node: try again in a minute"
-                    );
-                    return Err(DeployError::Invalid(why));
-                }
-                tokio::time::sleep(POLL).await;
-            }
-        }
+        self.hosts
+            .pin_used(&plan.new_pins)
+            .await
+            .map_err(DeployError::Pin)?;
         let record = STORAGE.named(stack);
         if !stack.is_empty() && self.store.state().get(STORAGE.named(stack))? != plan.record {
             self.store

@@ -13,12 +13,12 @@ use swarmer_core::state::State;
 use swarmer_plan::membership::returning::is_overdue;
 use swarmer_plan::spec;
 use swarmer_plan::spec::node::find_node;
-use swarmer_plan::storage::{Answer, Question};
+
 use swarmer_plan::swarm::{NODES, Nodes};
 use swarmer_plan::upgrade::rolling::in_place::IN_PLACE;
 use swarmer_plan::volumes::{Holdings, Node, VOLUMES};
 use swarmer_runtime::http_client::escape_path;
-use swarmer_runtime::task::Chain;
+
 use swarmer_runtime::task::clock;
 
 use super::commands::VolumeCommand;
@@ -27,7 +27,6 @@ use super::link::Link;
 use crate::docker::{Filter, LocalEngine, retry_if_outdated};
 
 const TIMEOUT: Duration = Duration::from_secs(5);
-const INSPECTS_WITHIN: Duration = Duration::from_secs(10);
 /// How long a command waits for an [`unrecorded`] member, and how often it checks.
 const RECORDED_WITHIN: Duration = Duration::from_secs(15);
 const POLL: Duration = Duration::from_millis(200);
@@ -50,25 +49,6 @@ pub(super) async fn look(
             .await
     };
     tokio::time::timeout(TIMEOUT, look).await.ok()?.ok()
-}
-
-/// Returns an answer to each question, or `None` if the node gives none.
-pub(crate) async fn inspect(
-    store: &Arc<Store>,
-    node: NodeId,
-    questions: Vec<Question>,
-) -> Option<Vec<Answer>> {
-    let tls = member_tls(store)
-        .ok()
-        .filter(|_| is_reachable(&store.state(), node))?;
-    let ask = async {
-        let mut link = Link::open(store, tls, node).await?;
-        link.ask(VolumeCommand::Inspect(questions)).await
-    };
-    let answers = tokio::time::timeout(INSPECTS_WITHIN, ask).await.ok()?;
-    answers
-        .inspect_err(|error| tracing::debug!("cannot inspect storage: {}", Chain(error)))
-        .ok()
 }
 
 /// The members whose engines are in the Swarm. `listed`: the Swarm's nodes, as Docker lists them.

@@ -79,10 +79,13 @@ impl Planner<'_> {
         let losses = paths.iter().filter_map(|path| {
             let written = mount_with(&old.mounts, path)?;
             let wanted = mount_with(&mounts, path);
+            // The label gives up the volume that was generated in place of an anonymous one.
+            let is_given_up = spec.is_marked(&written.path, CACHE_LABEL)
+                && wanted.is_none_or(|mount| mount.source == Source::Anonymous);
             let is_lost = written.is_storage
                 && written.source != Source::Anonymous
                 && wanted.map(|mount| Lookup::at(mount, path)) != Some(Lookup::at(written, path))
-                && !spec.is_marked(&written.path, CACHE_LABEL)
+                && !is_given_up
                 && self.holds_data(old, written, path, paths.iter().copied());
             is_lost.then(|| Loss {
                 service: spec.name().to_owned(),

@@ -1,12 +1,13 @@
 //! Rule 4: a task must not start away from its data. This module covers what no constraint can prevent.
 
-use super::machines::names_a_node;
+use super::machines::{is_allowed, names_a_node};
+use super::questions::{Content, Lookup};
 use super::{Planner, Purpose, risk};
 use crate::operations::start_check::{is_idle, missing_data, starts};
 use crate::problem_code::ProblemCode;
 use crate::spec::pins::{ServiceVolumes, is_name};
 use crate::spec::storage::{Mount, Source};
-use crate::spec::{Service, Spec};
+use crate::spec::{Node, Service, Spec};
 use crate::stacks::stack_changes::StackProblem;
 
 impl Planner<'_> {
@@ -18,6 +19,7 @@ impl Planner<'_> {
                 .filter(|present| starts(present, spec))
                 .and_then(missing_data);
             problems.extend(missing.map(|what| risk(ProblemCode::DataMissing, name, "", what)));
+            problems.extend(self.left_on_nodes(spec));
             let is_service = !spec.is_job_or_run() && !spec.is_global();
             if is_service && !is_idle(spec) {
                 problems.extend(spec.storage().filter_map(|mount| self.unheld(spec, &mount)));
@@ -25,6 +27,34 @@ impl Planner<'_> {
             }
         }
         problems
+    }
+
+    /// The risk that a service with storage for each task, before or after the change, leaves all its present nodes.
+    fn left_on_nodes(&self, spec: &Spec) -> Option<StackProblem> {
+        let name = spec.name();
+        let present = self
+            .present(name)
+            .filter(|present| present.spec().runs_per_node() || spec.runs_per_node())?;
+        let nodes = self.facts.nodes_of(present).into_iter();
+        let nodes: Vec<&Node> = nodes.filter_map(|id| self.facts.node(id)).collect();
+        if is_idle(spec) || nodes.iter().any(|node| is_allowed(spec, node)) {
+            return None;
+        }
+        let (source, node) = present.spec().storage().find_map(|mount| {
+            let is_local = match &mount.source {
+                Source::Volume(volume) => self.facts.owner_of(volume).is_none(),
+                _ => mount.local_directory().is_some(),
+            };
+            let lookup = Lookup::whole(&mount.source);
+            let has_data =
+                |node: &&&Node| matches!(self.content(node, &lookup), None | Some(Content::Data));
+            let node = nodes.iter().filter(|_| is_local).find(has_data)?;
+            Some((mount.source, node.hostname()))
+        })?;
+        let what = format!(
+            "{name} would start on another machine without its data in {source}, because {node} does not meet its constraints. That data is not deleted. Copy it to the new machine first."
+        );
+        Some(risk(ProblemCode::HostDataLeftBehind, name, source, what))
     }
 
     /// The risk of storage that each node has for itself, and that holds the service on none of them.

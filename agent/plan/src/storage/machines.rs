@@ -38,7 +38,7 @@ fn is_same(found: Option<&Node>, node: &Node) -> bool {
 }
 
 /// Whether the node meets the constraints that the user has written.
-fn is_allowed(spec: &Spec, node: &Node) -> bool {
+pub(super) fn is_allowed(spec: &Spec, node: &Node) -> bool {
     node.has_platform(spec.platforms())
         && spec.constraints().all(|text| {
             [NO_NODE, NOT_RESTORED].contains(&text)
@@ -212,8 +212,10 @@ impl<'a> Planner<'a> {
             spec.set_machine(machine.as_ref());
             let storage = ServiceStorage::of(&spec, machine);
             let own = directories(&spec);
+            let is_new = homes.iter().all(|home| home.service != name);
             homes.retain(|home| {
-                let is_taken_over = home.is_in_stack
+                let is_taken_over = is_new
+                    && home.is_in_stack
                     && self.is_gone(&home.service)
                     && storage.directories().next().is_some()
                     && overlap(&own, home.storage.directories());

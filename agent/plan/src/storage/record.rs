@@ -13,7 +13,6 @@ use crate::spec::host_data::HostData;
 use crate::spec::machine::Machine;
 use crate::spec::one_off::is_run;
 use crate::spec::storage::{Mount, Source};
-use crate::stacks::stack_changes::name_in_file;
 
 /// One record for each stack, named after the stack.
 pub const STORAGE: Record<StackStorage> = Record::new("storage/");
@@ -45,7 +44,7 @@ pub struct StackStorage {
 pub struct ServiceStorage {
     /// The name under which nodes have the image, which may be that of the cluster's copy.
     pub image: String,
-    /// The image's repository. It is empty if it is named after the service, as that of a build is.
+    /// The image's repository. It is empty for the stack's own builds, which are named after any of its services.
     pub repository: String,
     /// A mount that has become read-only still counts as storage, because it has what the service last wrote.
     pub mounts: Vec<Mount>,
@@ -57,9 +56,9 @@ impl ServiceStorage {
     pub(super) fn of(spec: &Spec, machine: Option<Machine>) -> Self {
         let image = spec.original_image();
         let stack = spec.stack().unwrap_or_default();
-        let short = name_in_file(spec.name(), stack).unwrap_or_default();
+
         let mut repository = repository(&image);
-        if is_in_cluster_registry(&image) && repository.ends_with(&format!("/{stack}/{short}")) {
+        if is_in_cluster_registry(&image) && repository.contains(&format!("/{stack}/")) {
             repository.clear();
         }
         Self {
@@ -194,7 +193,7 @@ impl ServiceStorage {
         let keeps_directory = self
             .directories()
             .any(|own| earlier.directories().any(|old| are_nested(own, old)));
-        if self.machine.is_none() && keeps_directory {
+        if self.machine.is_none() && keeps_directory && !spec.runs_per_node() {
             self.machine.clone_from(&earlier.machine);
         }
     }

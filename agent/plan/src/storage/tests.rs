@@ -275,7 +275,7 @@ fn v10_a_built_image_s_repository_changes_with_the_name_of_its_service() {
         spec
     };
     let facts = cluster(&[(&built("web", "web"), &["w1"])]);
-    for (repository, expected) in [("app", "volume_replaced"), ("mail", "")] {
+    for (repository, expected) in [("app", "volume_replaced"), ("web", "volume_replaced")] {
         let change = Change {
             removed: ["shop_web".into()].into(),
             ..release(&built("app", repository), &facts)
@@ -300,6 +300,42 @@ fn v10_only_a_file_can_declare_a_database_with_two_writers_as_shared() {
     assert_eq!(record.shared, [Source::Volume("data".into())].into());
     facts.records.insert("shop".into(), record);
     assert_eq!(codes(&planned(&scale, &facts, &[])), "");
+}
+
+#[test]
+fn v10_a_cache_does_not_silently_replace_a_volume_with_data() {
+    let facts = cluster(&[(&spec("shop_db", volume("data"), 1, &[]), &["w1"])]);
+    let mut cache = volume("cache");
+    cache["VolumeOptions"] = json!({ "Labels": { "swarmer.cache": "true" } });
+    let change = release(&spec("shop_db", cache, 1, &[]), &facts);
+    assert_eq!(codes(&planned(&change, &facts, &["w1"])), "volume_replaced");
+}
+
+#[test]
+fn v10_a_global_service_does_not_silently_leave_all_its_nodes() {
+    let db = |is_global, constraints: &[&str]| {
+        let mut spec = spec("shop_db", directory("/srv/db"), 1, constraints);
+        if is_global {
+            spec["Mode"] = json!({ "Global": {} });
+        }
+        spec
+    };
+    for (was_global, is_global) in [(false, true), (true, true), (true, false)] {
+        let facts = cluster(&[(&db(was_global, &["node.hostname == w1"]), &["w1"])]);
+        let risks = |constraints: &[&str], with_data: &[&str]| {
+            codes(&planned(
+                &release(&db(is_global, constraints), &facts),
+                &facts,
+                with_data,
+            ))
+        };
+        assert_eq!(
+            risks(&["node.hostname == w2"], &["w1"]),
+            "host_data_left_behind"
+        );
+        assert_eq!(risks(&["node.hostname == w2"], &[]), "");
+        assert_eq!(risks(&[], &["w1"]), "");
+    }
 }
 
 #[test]

@@ -1,5 +1,6 @@
 //! Rule 2: exclusive storage must not get another writer.
 
+use super::record::are_nested;
 use super::{Planner, Purpose, risk};
 use crate::operations::start_check::is_idle;
 use crate::problem_code::ProblemCode;
@@ -24,6 +25,14 @@ fn containers(spec: &Spec) -> u64 {
 
 fn is_writing(spec: &Spec, source: &Source) -> bool {
     containers(spec) > 0 && !is_idle(spec) && spec.writes_to(source)
+}
+
+/// Whether a writer of one source can change the files of the other.
+fn overlap(one: &Source, other: &Source) -> bool {
+    match (one, other) {
+        (Source::Directory(one), Source::Directory(other)) => are_nested(one, other),
+        _ => one == other,
+    }
 }
 
 impl Planner<'_> {
@@ -51,15 +60,22 @@ impl Planner<'_> {
                 .filter(|_| containers(spec) > 0 && !is_idle(spec))
             {
                 let source = &mount.source;
-                if source.is_per_task() || self.is_shared(&mount) {
+                if source.is_per_task() {
                     continue;
                 }
+                let is_shared = self.is_shared(&mount);
                 let present = self.present(name).map(Service::spec);
                 let before = present.filter(|present| present.writes_to(source));
-                problems.extend(self.own_second_writer(spec, before, source));
+                problems.extend(
+                    self.own_second_writer(spec, before, source)
+                        .filter(|_| !is_shared),
+                );
                 if !before.is_some_and(|before| is_writing(before, source)) {
-                    problems.extend(self.other_writer(spec, before.is_some(), source));
-                    problems.extend(self.running_copy(name, source).filter(|_| before.is_some()));
+                    problems.extend(self.other_writer(spec, before.is_some(), source, is_shared));
+                    problems.extend(
+                        self.running_copy(name, source)
+                            .filter(|_| before.is_some() && !is_shared),
+                    );
                 }
             }
         }
@@ -95,12 +111,14 @@ impl Planner<'_> {
     }
 
     /// The risk that the service begins to write beside one of another stack, or beside an orphan. Data that is new to
-    /// the service (`!has_written`) belongs to the other one even while that is stopped.
+    /// the service (`!has_written`) belongs to the other one even while that is stopped. Two stacks
+    /// share storage only if it is shared in both.
     fn other_writer(
         &self,
         spec: &Spec,
         has_written: bool,
         source: &Source,
+        is_shared: bool,
     ) -> Option<StackProblem> {
         let name = spec.name();
         let is_orphan = |name: &str| self.before.orphans.contains(name);
@@ -108,7 +126,11 @@ impl Planner<'_> {
             let is_foreign = !self.is_in_stack(other);
             let has_claim = is_foreign && !has_written && containers(other) > 0;
             (is_foreign || is_orphan(name) || is_orphan(other.name()))
-                && (is_writing(other, source) || has_claim && other.writes_to(source))
+                && (containers(other) > 0 && !is_idle(other) || has_claim)
+                && other.storage().any(|theirs| {
+                    overlap(&theirs.source, source)
+                        && (!is_shared || is_foreign && !self.is_shared_by(other, &theirs))
+                })
                 && self.may_meet(spec, other, source)
         })?;
         let other_name = other.name();
@@ -134,6 +156,14 @@ impl Planner<'_> {
             ),
         };
         Some(risk(code, name, source, what))
+    }
+
+    /// Whether the mount of another stack's service is shared in that stack.
+    fn is_shared_by(&self, other: &Spec, mount: &Mount) -> bool {
+        let services = self
+            .untouched()
+            .filter(|spec| spec.stack() == other.stack());
+        mount.is_shared(writers(&mount.source, services))
     }
 
     /// Two services may use the same path on different machines.

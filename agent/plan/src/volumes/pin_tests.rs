@@ -436,7 +436,7 @@ fn v1_a_sidecar_does_not_decide_where_a_constrained_service_has_its_data() {
 }
 
 #[test]
-fn a_service_with_volumes_on_two_nodes_gets_no_constraints() {
+fn a_service_with_volumes_on_two_nodes_is_constrained_only_when_it_gets_new_tasks() {
     let mut world = World::reviewed();
     let other = world.volumes.volumes.entry("other".into()).or_default();
     other.owner = Some(Owner {
@@ -451,11 +451,11 @@ fn a_service_with_volumes_on_two_nodes_gets_no_constraints() {
     let mut file = spec(&[]);
     file["TaskTemplate"]["ContainerSpec"]["Mounts"] =
         json!(["db", "other"].map(|name| json!({ "Type": "volume", "Source": name })));
-    for (owner, expected) in [(W2, false), (W1, true)] {
+    for owner in [W2, W1] {
         let other = world.volumes.volumes.get_mut("other").unwrap();
         other.owner.as_mut().unwrap().node = owner;
         for is_rollback in [false, true] {
-            assert_eq!(world.deploy(None, file.clone(), is_rollback).1, expected);
+            assert!(world.deploy(None, file.clone(), is_rollback).1);
         }
     }
 }

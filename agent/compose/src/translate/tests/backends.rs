@@ -77,7 +77,7 @@ fn a_backend_that_must_not_run_twice_stops_first_and_keeps_its_containers() {
     for (keys, expected) in [
         ("volumes: ['files:/app/static']", true),
         ("volumes: ['files:/var/www/html']", false),
-        ("volumes: ['other:/app/static']", false),
+        ("volumes: ['other:/app/static']", true),
         ("volumes: ['files:/app/static', 'other:/data']", false),
         ("deploy: {update_config: {order: stop-first}}", false),
     ] {

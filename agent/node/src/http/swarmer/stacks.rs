@@ -46,7 +46,7 @@ impl From<DeployError> for Problem {
             DeployError::Risks(refusal) => refusal.into(),
             DeployError::PlanChanged => Self::PlanChanged,
             DeployError::Invalid(why) => Self::Bad(why),
-            DeployError::Volume(error) => error.into(),
+
             DeployError::Refused(_) | DeployError::LoginNeeded { .. } => {
                 Self::Denied(error.to_string())
             }
@@ -58,7 +58,7 @@ impl From<DeployError> for Problem {
             | DeployError::Content(ContentError::Malformed(_) | ContentError::Packed(_)) => {
                 Self::Unreadable(error.to_string())
             }
-            DeployError::Content(_) => Self::failed(error),
+            DeployError::Content(_) | DeployError::Pin(_) => Self::failed(error),
         }
     }
 }

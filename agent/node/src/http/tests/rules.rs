@@ -172,7 +172,14 @@ async fn t6_operators_endpoints_are_refused_on_plain_http_and_for_nodes() {
                 _ => br#"{"Role":"worker"}"#.to_vec(),
             };
             let seen = agent.ask_as(caller.clone(), method, uri, body).await;
-            assert_eq!(seen.status, 200, "{method} {uri} {caller:?}: {}", seen.body);
+            // These pass the gate, but this agent lacks the part that plans them.
+            let is_planned = uri.contains("/services/web") && ["PUT", "DELETE"].contains(&method);
+            assert_eq!(
+                seen.status,
+                if is_planned { 503 } else { 200 },
+                "{method} {uri} {caller:?}: {}",
+                seen.body
+            );
         }
     }
     let tls = Caller::tls(None);

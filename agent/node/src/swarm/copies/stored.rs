@@ -59,10 +59,6 @@ impl StoredCopies {
         }
     }
 
-    pub(crate) fn key(&self) -> &DataKey {
-        &self.key
-    }
-
     pub fn seal(&self, packed: &[u8]) -> Result<Vec<u8>, PkiError> {
         seal(&self.key, self.kind.context, packed)
     }

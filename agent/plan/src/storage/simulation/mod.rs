@@ -426,17 +426,18 @@ impl Simulation {
 /// `SWARMER_SEED` chooses other sequences.
 #[test]
 fn v10_random_commands_lose_no_data_and_are_not_refused_needlessly() {
-    let seed: u64 = std::env::var("SWARMER_SEED").map_or(1, |seed| seed.parse().unwrap());
-    std::thread::scope(|scope| {
-        for half in 0..2 {
-            scope.spawn(move || simulate(SEQUENCES / 2, 2 * seed + half));
-        }
-    });
+    simulate(1);
 }
 
-fn simulate(cases: u32, seed: u64) {
+/// The second half runs on another core.
+#[test]
+fn v10_other_random_commands_do_so_too() {
+    simulate(2);
+}
+
+fn simulate(seed: u64) {
     let config = Config {
-        cases,
+        cases: SEQUENCES / 2,
         rng_algorithm: RngAlgorithm::XorShift,
         rng_seed: RngSeed::Fixed(seed),
         failure_persistence: None,

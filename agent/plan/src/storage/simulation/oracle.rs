@@ -292,6 +292,13 @@ fn hides_files(service: &Deployed, world: &World, is_returning: bool) -> bool {
         && (is_returning || !files.contains(&file))
 }
 
+fn tolerates_writers(mount: &Attachment, has_partner: bool) -> bool {
+    let is_uploads = mount.path.ends_with("/uploads");
+    let names = [&mount.directory, &mount.path];
+    let is_database = !is_uploads && names.iter().any(|text| text.ends_with("data"));
+    mount.is_labelled || !is_database && (is_uploads || has_partner)
+}
+
 /// Whether the step lets the service's containers write to exclusive storage beside further containers.
 fn gains_writer(
     name: &str,
@@ -310,15 +317,8 @@ fn gains_writer(
     };
     let is_sibling =
         |other: &String| stack_of(other) == stack_of(name) && !intent.orphans.contains(other);
-    let is_uploads = mount.path.ends_with("/uploads");
-    let is_database = mount.path.starts_with("/var/lib")
-        || !is_uploads
-            && [directory, &mount.path]
-                .iter()
-                .any(|text| text.ends_with("data"));
-    let is_shared = mount.is_labelled
-        || !is_database && (is_uploads || others().any(|(other, _)| is_sibling(other)));
-    if is_shared || service.replicas == 0 || intent.orphans.contains(name) {
+    let is_shared = tolerates_writers(mount, others().any(|(other, _)| is_sibling(other)));
+    if service.replicas == 0 || intent.orphans.contains(name) {
         return false;
     }
     let earlier = before
@@ -326,7 +326,8 @@ fn gains_writer(
         .get(name)
         .filter(|earlier| writes(earlier, directory));
     let was_writing = earlier.is_some_and(|earlier| earlier.replicas > 0);
-    let has_own = earlier.map_or(0, usual_replicas) < 2
+    let has_own = !is_shared
+        && earlier.map_or(0, usual_replicas) < 2
         && (service.replicas > 1
             || starts_first(service)
                 && earlier.is_some_and(|earlier| {
@@ -334,7 +335,20 @@ fn gains_writer(
                 }));
     let machines = |service: &Deployed| machines_for(service, mount, after);
     let has_other = !was_writing
-        && others().any(|(other_name, other)| {
+        && after.services.iter().any(|(other_name, other)| {
+            let is_contested = storage(&other.mounts).any(|theirs| {
+                let has_partner = after.services.iter().any(|(third, service)| {
+                    third != other_name
+                        && stack_of(third) == stack_of(other_name)
+                        && writes(service, &theirs.directory)
+                });
+                below(directory, &theirs.directory)
+                    .or(below(&theirs.directory, directory))
+                    .is_some()
+                    && (!is_shared
+                        || stack_of(other_name) != stack_of(name)
+                            && !tolerates_writers(theirs, has_partner))
+            });
             let has_claim = earlier.is_none()
                 && usual_replicas(other) > 0
                 && stack_of(other_name) != stack_of(name);
@@ -342,7 +356,7 @@ fn gains_writer(
                 || machines(service)
                     .iter()
                     .any(|machine| machines(other).contains(machine));
-            !is_sibling(other_name) && (other.replicas > 0 || has_claim) && is_near
+            is_contested && !is_sibling(other_name) && (other.replicas > 0 || has_claim) && is_near
         });
     has_own || has_other
 }

@@ -411,7 +411,10 @@ impl Site {
         let program = binary::swarmer()?;
         sh(
             first,
-            &format!("{} start shop_audit --yes", program.display()),
+            &format!(
+                "{} start shop_audit --accept data_missing",
+                program.display()
+            ),
         )?;
         until(&self.cluster, "the stopped services run", || {
             let services = swarm::services(first)?;
