@@ -30,6 +30,7 @@ pub mod node_checks;
 pub mod offsite;
 pub mod operations;
 pub mod outbound;
+pub mod planner;
 pub mod policy;
 pub mod problem_code;
 pub mod proxy;

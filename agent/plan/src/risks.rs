@@ -3,12 +3,10 @@
 
 use std::collections::BTreeSet;
 use std::fmt;
-use std::ops::Deref;
 
 use serde::{Deserialize, Serialize};
 
 use crate::problem_code::ProblemCode;
-use crate::stacks::stack_changes::StackProblem;
 
 /// The code of the refusal, in the header `X-Swarmer-Error`.
 pub const NOT_ACCEPTED: &str = "risk_not_accepted";
@@ -55,14 +53,6 @@ impl Accepted {
         self.0.contains(code.as_str())
     }
 
-    pub fn admit<P: Reviewed>(&self, plan: P) -> Result<Admitted<P>, NotAdmitted> {
-        if let Some(problem) = plan.problems().iter().find(|problem| problem.fails) {
-            return Err(NotAdmitted::Fails(problem.what.clone()));
-        }
-        self.check(plan.risks())?;
-        Ok(Admitted(plan))
-    }
-
     /// Fails with the risks that are not named.
     pub fn check(&self, risks: impl IntoIterator<Item = Risk>) -> Result<(), NotAccepted> {
         let risks = risks.into_iter();
@@ -85,40 +75,6 @@ impl fmt::Display for Accepted {
 )]
 pub struct NotAccepted {
     pub risks: Vec<Risk>,
-}
-
-/// A plan with the problems that a review has found.
-pub trait Reviewed {
-    fn problems(&self) -> &[StackProblem];
-
-    fn risks(&self) -> Vec<Risk> {
-        self.problems()
-            .iter()
-            .filter(|problem| problem.is_risk)
-            .map(|problem| Risk::new(problem.code.clone(), &problem.what))
-            .collect()
-    }
-}
-
-/// A plan without a failure, whose risks were all accepted. Whatever writes a requested change to Docker takes one, and
-/// only [`Accepted::admit`] makes one.
-#[derive(Clone, Debug)]
-pub struct Admitted<P>(P);
-
-impl<P> Deref for Admitted<P> {
-    type Target = P;
-
-    fn deref(&self) -> &P {
-        &self.0
-    }
-}
-
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum NotAdmitted {
-    #[error("{0}")]
-    Fails(String),
-    #[error(transparent)]
-    Risks(#[from] NotAccepted),
 }
 
 #[cfg(test)]

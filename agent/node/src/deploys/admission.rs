@@ -12,8 +12,9 @@ use swarmer_plan::deploys::variables::pattern_of;
 use swarmer_plan::deploys::verdict::Verdict;
 use swarmer_plan::problem_code::ProblemCode;
 use swarmer_plan::proxy::{CaOptionsChange, Setting, SettingChange};
-use swarmer_plan::risks::{Accepted, Admitted, NotAdmitted};
+use swarmer_plan::risks::Accepted;
 use swarmer_plan::spec::choices::Choices;
+use swarmer_plan::stacks::admission::{Admitted, NotAdmitted};
 use swarmer_plan::stacks::stack_changes::{StackPlan, StackProblem};
 use swarmer_plan::versions;
 

@@ -7,7 +7,7 @@ use flate2::Compression;
 use flate2::read::GzDecoder;
 use flate2::write::GzEncoder;
 use serde::{Deserialize, Serialize};
-use swarmer_plan::deploys::options::StackOptions;
+use swarmer_plan::planner::options::StackOptions;
 use swarmer_plan::spec::stack::Stack;
 use swarmer_runtime::disk::DiskError;
 use swarmer_runtime::pki::PkiError;

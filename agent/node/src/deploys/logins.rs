@@ -7,9 +7,9 @@ use swarmer_core::config::Secret;
 use swarmer_plan::deploys::logins::{
     Access, LOGINS, Logins, Offer, Refresh, SealedLogins, repository_of,
 };
-use swarmer_plan::deploys::options::StackOptions;
 use swarmer_plan::deploys::project::Command;
 use swarmer_plan::deploys::{Deploy, Progress};
+use swarmer_plan::planner::options::StackOptions;
 use swarmer_plan::policy::Admission;
 use swarmer_plan::problem_code::ProblemCode;
 use swarmer_plan::spec::stack::Stack;

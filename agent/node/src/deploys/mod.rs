@@ -60,8 +60,9 @@ use swarmer_core::state::RecordError;
 use swarmer_plan::audit::deploy_author;
 use swarmer_plan::deploys::verdict::{VERDICTS, Verdict, Verdicts, verdict_of};
 use swarmer_plan::deploys::{DEPLOYS, Deploy, History, Progress, changed, histories};
-use swarmer_plan::risks::{Admitted, NotAccepted, NotAdmitted};
+use swarmer_plan::risks::NotAccepted;
 use swarmer_plan::spec::environment::TemplateAuthor;
+use swarmer_plan::stacks::admission::{Admitted, NotAdmitted};
 use swarmer_plan::stacks::rollback::jobs;
 use swarmer_runtime::task::clock;
 

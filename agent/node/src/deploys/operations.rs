@@ -3,11 +3,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use swarmer_plan::deploys::options::StackOptions;
 use swarmer_plan::operations::change_check::{ServiceChange, ServicePlan};
-use swarmer_plan::risks::{Accepted, Admitted};
+use swarmer_plan::planner::options::StackOptions;
+use swarmer_plan::risks::Accepted;
 use swarmer_plan::spec::stack::Stack;
 use swarmer_plan::spec::{Service, Spec};
+use swarmer_plan::stacks::admission::Admitted;
 use swarmer_plan::storage::{self, Change, Purpose, StorageFacts, StoragePlan};
 
 use super::{DeployError, Deploys};

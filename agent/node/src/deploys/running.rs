@@ -3,9 +3,9 @@
 use std::collections::BTreeSet;
 
 use swarmer_compose::variable_changes::undeployed;
-use swarmer_plan::deploys::options::StackOptions;
 use swarmer_plan::deploys::verdict::{Verdict, Verdicts};
 use swarmer_plan::deploys::{Deploy, Progress};
+use swarmer_plan::planner::options::StackOptions;
 use swarmer_plan::spec::stack::Stack;
 use swarmer_plan::stacks::rollback::jobs;
 

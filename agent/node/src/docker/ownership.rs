@@ -3,12 +3,12 @@
 use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
+use swarmer_plan::planner::found::name_networks;
 use swarmer_plan::policy::{Kind, NodeVolume, Object, Resource, host_access};
 use swarmer_plan::spec::json::items;
 use swarmer_plan::spec::labels::STACK_LABEL;
 use swarmer_plan::spec::views::{NetworkView, VolumeView};
 use swarmer_plan::spec::{Service, Spec};
-use swarmer_plan::stacks::found::name_networks;
 use swarmer_plan::stacks::objects::volume_settings;
 
 use super::error::EngineError;

@@ -43,7 +43,7 @@ mod tests {
     use axum::http::StatusCode;
     use futures_util::FutureExt as _;
     use serde_json::{Value, json};
-    use swarmer_plan::deploys::options::StackOptions;
+    use swarmer_plan::planner::options::StackOptions;
     use swarmer_plan::spec::Spec;
     use swarmer_plan::spec::stack::Stack;
     use swarmer_plan::swarm::Availability;

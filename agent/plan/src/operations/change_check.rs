@@ -9,14 +9,15 @@ use serde_json::json;
 
 use super::Obstacle;
 use super::selection::name;
-use super::start_check::is_idle;
 use crate::deploys::finished::{failure_code, is_finished};
+use crate::deploys::start_check::is_idle;
 use crate::problem_code::ProblemCode;
-use crate::risks::{Reviewed, Risk};
+use crate::risks::Risk;
 use crate::spec::one_off::is_run;
 use crate::spec::replicas::Replicas;
 use crate::spec::stopped::MISSING_DATA_LABEL;
 use crate::spec::{Service, Spec};
+use crate::stacks::admission::Reviewed;
 use crate::stacks::retired_jobs;
 use crate::stacks::stack_changes::StackProblem;
 use crate::storage::{self, Change, Purpose, START_FIRST, StorageFacts, StoragePlan};

@@ -7,7 +7,6 @@ pub mod maintainers;
 pub mod restart;
 pub mod run;
 pub mod selection;
-pub mod start_check;
 pub mod stop;
 pub mod stream;
 pub mod task;

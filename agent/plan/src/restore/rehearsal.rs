@@ -8,10 +8,10 @@ use swarmer_core::state::{RecordError, State};
 
 use super::services::{StoppedService, stop_by_constraint};
 use crate::alerts::targets::TARGETS;
+use crate::deploys::start_check::start_command;
 use crate::network::firewall::REHEARSAL_TABLE;
 use crate::offsite::OFFSITE;
 use crate::operations::change_check::unstoppable;
-use crate::operations::start_check::start_command;
 use crate::proxy::zone::ZONE;
 use crate::spec::Spec;
 use crate::spec::replicas::Replicas;

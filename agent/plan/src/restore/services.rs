@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use crate::deploys::finished::is_finished;
-use crate::operations::start_check::start_command;
+use crate::deploys::start_check::start_command;
 use crate::spec::host_data::bound_path;
 use crate::spec::json::{items, string};
 use crate::spec::one_off::is_run;

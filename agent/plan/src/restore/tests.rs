@@ -67,11 +67,8 @@ fn a_service_stays_stopped_unless_the_backup_has_all_its_data() {
                 );
                 assert_eq!(spec["Mode"]["Replicated"]["Replicas"], 0);
                 assert_eq!(stopped.start, "docker service scale app=2");
-                let risks = |spec: &Spec| {
-                    crate::operations::start_check::missing_data(spec)
-                        .iter()
-                        .len()
-                };
+                let risks =
+                    |spec: &Spec| crate::deploys::start_check::missing_data(spec).iter().len();
                 assert_eq!(risks(&spec), 1);
                 // The advised command leaves the label, which must not cause a question after a later stop.
                 spec["Mode"] = before["Mode"].clone();
@@ -84,7 +81,7 @@ fn a_service_stays_stopped_unless_the_backup_has_all_its_data() {
 
 #[test]
 fn every_kind_of_service_without_its_data_is_stopped_and_its_start_asks() {
-    use crate::operations::start_check::{missing_data, starts};
+    use crate::deploys::start_check::{missing_data, starts};
 
     let by_constraint =
         "docker service update --constraint-rm node.labels.swarmer.data==restored app";

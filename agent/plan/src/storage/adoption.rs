@@ -3,7 +3,7 @@
 use swarmer_core::state::{RecordError, State};
 
 use super::{Change, STORAGE, StorageFacts, StoragePlan, plan};
-use crate::operations::start_check::is_idle;
+use crate::deploys::start_check::is_idle;
 use crate::problem_code::ProblemCode;
 use crate::spec::pins::{Tasks, pinned_by};
 use crate::spec::storage::Source;

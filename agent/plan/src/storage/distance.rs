@@ -3,7 +3,7 @@
 use super::machines::{is_allowed, names_a_node};
 use super::questions::{Content, Lookup};
 use super::{Planner, Purpose, risk};
-use crate::operations::start_check::{is_idle, missing_data, starts};
+use crate::deploys::start_check::{is_idle, missing_data, starts};
 use crate::problem_code::ProblemCode;
 use crate::spec::pins::{ServiceVolumes, is_name};
 use crate::spec::storage::{Mount, Source};

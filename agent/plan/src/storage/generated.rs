@@ -12,7 +12,7 @@ use super::facts::ImageVolumes;
 use super::questions::{Answer, Question};
 use super::record::ServiceStorage;
 use super::{Planner, risk};
-use crate::operations::start_check::is_idle;
+use crate::deploys::start_check::is_idle;
 use crate::problem_code::ProblemCode;
 use crate::spec::image_copy::original;
 use crate::spec::labels::{CACHE_LABEL, STACK_LABEL};

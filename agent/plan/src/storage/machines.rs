@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use super::questions::{Answer, Content, Lookup, Question};
 use super::record::{ServiceStorage, are_nested};
 use super::{Planner, StorageFacts, risk};
-use crate::operations::start_check::is_idle;
+use crate::deploys::start_check::is_idle;
 use crate::problem_code::ProblemCode;
 use crate::risks::Risk;
 use crate::spec::labels::CACHE_LABEL;

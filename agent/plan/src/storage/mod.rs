@@ -25,7 +25,7 @@ mod record;
 mod writers;
 
 #[cfg(test)]
-mod simulation;
+mod property_tests;
 #[cfg(test)]
 pub(crate) mod tests;
 
@@ -41,9 +41,9 @@ pub use record::{HOST_DIRECTORIES, HostDirectories, STORAGE, ServiceStorage, Sta
 pub use writers::START_FIRST;
 
 use crate::problem_code::ProblemCode;
-use crate::risks::Reviewed;
 use crate::spec::machine::Machine;
 use crate::spec::{Service, Spec};
+use crate::stacks::admission::Reviewed;
 use crate::stacks::stack_changes::StackProblem;
 
 /// What a request is for. It decides only the wording, and which effects are the request's purpose.

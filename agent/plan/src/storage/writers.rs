@@ -2,7 +2,7 @@
 
 use super::record::are_nested;
 use super::{Planner, Purpose, risk};
-use crate::operations::start_check::is_idle;
+use crate::deploys::start_check::is_idle;
 use crate::problem_code::ProblemCode;
 use crate::spec::labels::SHARED_LABEL;
 use crate::spec::one_off::is_run_of;

@@ -1,9 +1,9 @@
 //! An operator's changes of one service: scale, stop, start, restart, a new image and rollback.
 
 use swarmer_plan::operations::change_check::{ServiceChange, ServicePlan};
-use swarmer_plan::risks::Admitted;
 use swarmer_plan::spec::Spec;
 use swarmer_plan::spec::slow_stop::Writers;
+use swarmer_plan::stacks::admission::Admitted;
 
 use crate::docker::{Edit, EngineError, LocalEngine};
 

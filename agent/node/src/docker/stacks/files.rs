@@ -4,10 +4,10 @@
 use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
+use swarmer_plan::planner::found::{FileKind, PlacedFile};
 use swarmer_plan::spec::labels::STACK_LABEL;
 use swarmer_plan::spec::stack::StackFile;
 use swarmer_plan::spec::views::FileView;
-use swarmer_plan::stacks::found::{FileKind, PlacedFile};
 use swarmer_runtime::http_client::Request;
 
 use super::super::error::EngineError;

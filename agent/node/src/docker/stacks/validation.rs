@@ -1,10 +1,10 @@
 //! Asks the engine whether a service is possible, without effect: Docker knows best what it refuses.
 
 use serde_json::{Value, json};
+use swarmer_plan::planner::found::FileKind;
+use swarmer_plan::planner::problems::{PublishedPort, published};
 use swarmer_plan::spec::views::{AttachmentView, PortView};
 use swarmer_plan::spec::{Service, Spec};
-use swarmer_plan::stacks::found::FileKind;
-use swarmer_plan::stacks::problems::{PublishedPort, published};
 use swarmer_runtime::http_client::{Request, escape_path};
 
 use super::super::error::{EngineError, plain_reason};

@@ -6,11 +6,11 @@ use swarmer_cluster::store::StoreError;
 use swarmer_core::model::{Subject, UnixMillis};
 use swarmer_core::state::{RecordError, State};
 use swarmer_http::base::{Outcome, Problem, Reply, Request, prepare_read, stamp_contact};
+use swarmer_plan::deploys::start_check;
 use swarmer_plan::health::service_health::Health;
 use swarmer_plan::jobs::{
     self, EncryptedOutput, JOBS, Job, OUTPUTS, Output, Refusal, Run, RunState,
 };
-use swarmer_plan::operations::start_check;
 use swarmer_runtime::pki::random;
 use swarmer_runtime::task::clock;
 

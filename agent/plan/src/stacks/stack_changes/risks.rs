@@ -6,9 +6,9 @@ use serde_json::json;
 
 use super::{Act, StackPlan, StackProblem};
 use crate::problem_code::Acceptance;
-use crate::risks::Reviewed;
 use crate::risks::Risk;
 use crate::spec::checksum::checksum;
+use crate::stacks::admission::Reviewed;
 
 impl StackProblem {
     /// How a stack remembers that this problem was accepted, if it is of such a kind.

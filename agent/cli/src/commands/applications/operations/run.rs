@@ -8,9 +8,9 @@ use std::time::Duration;
 
 use clap::{ArgAction::SetTrue, Args};
 use serde_json::{Value, json};
+use swarmer_plan::deploys::start_check;
 use swarmer_plan::operations::run::mounts::Mount;
 use swarmer_plan::operations::run::{MainProcess, Overrides, SHELL};
-use swarmer_plan::operations::start_check;
 use swarmer_plan::problem_code::ProblemCode;
 use swarmer_plan::risks::Risk;
 use swarmer_plan::spec::Service;

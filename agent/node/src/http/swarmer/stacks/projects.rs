@@ -10,12 +10,12 @@ use swarmer_cluster::peers::inventory;
 use swarmer_core::model::Subject;
 use swarmer_http::base::{Outcome, Problem, Reply, Request, parse_uint};
 use swarmer_plan::access::previews::claimed_by;
-use swarmer_plan::deploys::options::{RequestOptions, StackOptions};
 use swarmer_plan::deploys::project::{
     Command, DiscardedVolume, ImageAnswer, ImageRequest, PROJECTS, ProjectState, UpRequest,
     own_volumes, validate,
 };
 use swarmer_plan::deploys::verdict::Verdict;
+use swarmer_plan::planner::options::{RequestOptions, StackOptions};
 use swarmer_plan::proxy::{Setting, drop_taken_hosts};
 use swarmer_plan::spec::choices::ImageFacts;
 use swarmer_plan::spec::environment::TemplateAuthor;

@@ -4,15 +4,15 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Value, json};
 
-use super::objects::Networks;
 use super::problems::{PublishedPort, ports};
-use super::stack_changes::{ServiceChanges, service_changes};
-use crate::deploys::options::StackOptions;
+use crate::planner::options::StackOptions;
 use crate::spec::json::string;
 use crate::spec::labels::STACK_LABEL;
 use crate::spec::stack::Stack;
 use crate::spec::views::{AttachmentView, NetworkView, find_service};
 use crate::spec::{Node, Service, Spec};
+use crate::stacks::objects::Networks;
+use crate::stacks::stack_changes::{ServiceChanges, service_changes};
 
 #[derive(Clone, Copy)]
 pub enum FileKind {

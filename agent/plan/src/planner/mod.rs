@@ -1,5 +1,9 @@
 //! Plans a deploy, a rollback or a change of variables from what a server has observed.
 
+pub mod found;
+pub mod options;
+pub mod problems;
+
 use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
 use std::sync::Arc;
@@ -7,15 +11,17 @@ use std::sync::Arc;
 use swarmer_core::model::UnixMillis;
 use swarmer_core::state::{RecordError, State};
 
-use super::options::StackOptions;
-use super::project::Command;
-use super::restarts::{Restarts, left_over};
-use super::rollout::Goal;
-use super::verdict::verdict_of;
-use super::{History, finished, migrations};
+use self::found::{Found, made};
+use self::options::StackOptions;
+use self::problems::problems;
 use crate::access::containers::hide_keys;
 use crate::access::previews::PREVIEWS;
-use crate::operations::start_check::{keep_missing_data_labels, starts};
+use crate::deploys::project::Command;
+use crate::deploys::restarts::{Restarts, left_over};
+use crate::deploys::rollout::Goal;
+use crate::deploys::start_check::{keep_missing_data_labels, starts};
+use crate::deploys::verdict::verdict_of;
+use crate::deploys::{History, finished, migrations};
 use crate::policy::{OWNERS, limit_route_tags, limit_service_names};
 use crate::problem_code::ProblemCode;
 use crate::spec::json::container_spec;
@@ -23,10 +29,8 @@ use crate::spec::labels::{API_LABEL, SITE_CA_LABEL};
 use crate::spec::pins::ServiceVolumes;
 use crate::spec::stack::Stack;
 use crate::spec::{Service, Spec, slow_stop};
-use crate::stacks::found::{Found, made};
 use crate::stacks::host_ports::closed_ports;
 use crate::stacks::observation::Observation;
-use crate::stacks::problems::problems;
 use crate::stacks::rollback::{as_today, irreversible};
 use crate::stacks::stack_changes::{Act, ServiceChanges, StackPlan, StackProblem, name_in_file};
 use crate::stacks::{deferred, retired_jobs};
@@ -42,7 +46,7 @@ pub struct DeployFacts {
     pub found: Found,
     /// The stack's services and their tasks.
     pub present: Observation,
-    /// See [`super::project::ProjectRecord::unedited`].
+    /// See [`crate::deploys::project::ProjectRecord::unedited`].
     pub unedited: BTreeSet<String>,
     /// For a deployer: the services that only an operator may change.
     pub protected: BTreeSet<String>,

@@ -10,7 +10,7 @@ use crate::spec::{Service, Spec};
 use crate::stacks::stack_changes::StackProblem;
 
 use super::found::{FILES, Found};
-use crate::deploys::options::StackOptions;
+use crate::planner::options::StackOptions;
 use crate::spec::views::PortView;
 use std::collections::BTreeSet;
 

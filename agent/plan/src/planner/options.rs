@@ -107,7 +107,7 @@ impl StackOptions {
         self.request.back.is_some()
     }
 
-    /// `unedited`: see [`super::project::ProjectRecord::unedited`].
+    /// `unedited`: see [`crate::deploys::project::ProjectRecord::unedited`].
     pub fn strictness<'s>(&self, unedited: &'s BTreeSet<String>) -> Strictness<'s> {
         Strictness {
             refuses: self.command == Command::Up && !self.is_rollback(),
