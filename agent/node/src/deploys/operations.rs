@@ -1,4 +1,4 @@
-//! Plans and makes the changes of services that are no deploys: those of one service, runs, and removals.
+//! Plans and applies changes outside a deploy: updates of one service, runs, and removals.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

@@ -76,7 +76,7 @@ impl Planner<'_> {
             let what = format!(
                 "Each node has its own {source}, so a replica of {name} that starts on another node lacks its data. Keep the service on one node with a constraint, or label the mount with swarmer.cache or swarmer.shared."
             );
-            // This describes the file, so only a release can mend it.
+            // This describes the file, so only a release can fix it.
             let is_risk = self.change.purpose == Purpose::Release;
             return (!mount.is_labelled_shared).then(|| StackProblem {
                 is_risk,
