@@ -85,7 +85,7 @@ PARTS = [
 
 # The tests that call `harness::binary::previous_release`.
 NEED_PREVIOUS_RELEASE = (
-    "^soak::(upgrade::(faults|previous_release|swarm)|(hosts|replication)::upgrade)::|::two_versions::"
+    "^soak::(upgrade::(faults|previous_release|storage|swarm)|(hosts|replication)::upgrade)::|::two_versions::"
 )
 # Consul and its clients take many minutes to build.
 NEED_CONSUL = "^soak::(consul_clients|go_client|moving_in)::"

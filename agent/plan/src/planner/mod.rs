@@ -3,6 +3,8 @@
 pub mod found;
 pub mod options;
 pub mod problems;
+#[cfg(test)]
+mod tests;
 
 use std::collections::BTreeSet;
 use std::net::Ipv4Addr;

@@ -1,4 +1,4 @@
-//! The cases that the [simulation](super::simulation) lacks: earlier versions, plain Docker, jobs and silent nodes.
+//! The cases that the [simulation](super::property_tests) lacks: earlier versions, plain Docker, jobs and silent nodes.
 
 use serde_json::{Value, json};
 
@@ -373,4 +373,32 @@ fn v10_a_restore_gives_a_host_directory_up_only_for_another_node() {
         [count(&facts, "data", None), count(&facts, "other", None)],
         [1, 0]
     );
+}
+
+/// The record as this release stores it.
+#[test]
+fn a_stored_record_is_read_and_written_unchanged() {
+    let mount = |path: &str, source: Value| json!({ "path": path, "source": source, "is_storage": true, "is_labelled_shared": false });
+    let mut part = mount("/data", json!({ "volume": "shop_db" }));
+    part["subpath"] = json!("v2");
+    let stored = json!({
+    "v": 1,
+           "services": { "shop_db": {
+               "image": "db@sha256:1",
+               "repository": "docker.io/library/db",
+               "mounts": [
+                   part,
+                   mount("/files", json!({ "directory": "/srv/files" })),
+                   mount("/share", json!({ "network": ":/export" })),
+                   mount("/scratch", json!("anonymous")),
+                   mount("/tmp", json!("other")),
+               ],
+               "machine": { "name": "w1", "id": "id-w1" },
+           } },
+           "orphans": ["shop_old"],
+           "shared": [{ "directory": "/srv/files" }],
+       });
+    let record = STORAGE.decode(stored.to_string().as_bytes()).unwrap();
+    let written: Value = serde_json::from_slice(&STORAGE.encode(&record).unwrap()).unwrap();
+    assert_eq!(written, stored);
 }

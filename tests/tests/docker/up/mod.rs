@@ -38,7 +38,7 @@ const WITHIN: Duration = Duration::from_secs(120);
 /// BusyBox with all its applets and an empty `/www`, in the cluster's registry.
 pub(crate) const BASE: &str = "registry.service.dev.test:5000/base:1";
 /// The same with `VOLUME /data`.
-const WITH_VOLUME: &str = "registry.service.dev.test:5000/database:1";
+pub(crate) const WITH_VOLUME: &str = "registry.service.dev.test:5000/database:1";
 
 type Check = fn(&Cluster) -> Result<()>;
 

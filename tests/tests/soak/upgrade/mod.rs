@@ -3,6 +3,7 @@
 mod faults;
 mod package;
 mod previous_release;
+mod storage;
 mod swarm;
 mod undo;
 mod volumes;

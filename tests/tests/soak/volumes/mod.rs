@@ -1,5 +1,6 @@
 //! The long tests of volumes.
 
+mod model;
 mod moves;
 mod numbers;
 mod offsite;

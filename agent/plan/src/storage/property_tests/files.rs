@@ -117,6 +117,44 @@ impl Edit {
 }
 
 impl Definition {
+    /// The service in a stack file, and its named volumes. `#` stands for the number of the sequence.
+    pub(super) fn compose(&self, volumes: &mut Value) -> Value {
+        let mounts = self.mounts.iter().map(|(path, (source, is_read_only))| {
+            let mode = if *is_read_only { "ro" } else { "rw" };
+            volumes[source] = match *source {
+                "common" => json!({ "name": "common#", "labels": { "swarmer.shared": "true" } }),
+                "orders" => json!({ "name": "orders#" }),
+                _ => json!({}),
+            };
+            if source.starts_with('/') {
+                volumes.as_object_mut().unwrap().remove(*source);
+                format!("/var/lib/#{source}:{path}:{mode}")
+            } else {
+                format!("{source}:{path}:{mode}")
+            }
+        });
+        let constraints = self.node.map(|node| format!("node.hostname == <n{node}>"));
+        json!({
+            "image": format!("<registry>/{}", self.image),
+            "command": ["sleep", "86400"],
+            "stop_signal": "SIGKILL",
+            "environment": { "RELEASE": self.release.to_string() },
+            "volumes": Value::from_iter(mounts),
+            "deploy": {
+                "replicas": self.replicas,
+                "endpoint_mode": "dnsrr",
+                "update_config": { "order": if self.starts_first { "start-first" } else { "stop-first" } },
+                "placement": { "constraints": constraints.as_slice() },
+            },
+        })
+    }
+
+    /// Docker cannot create a mount point in a read-only mount, and a host name needs a site that answers.
+    pub(super) fn is_replayable(&self) -> bool {
+        let is_read_only = self.mounts.get("/data").is_some_and(|mount| mount.1);
+        self.host.is_none() && !(is_read_only && self.mounts.contains_key("/data/v2"))
+    }
+
     pub(super) fn spec(&self, stack: &str, name: &str) -> Spec {
         let mounts = self.mounts.iter().map(|(path, (source, is_read_only))| {
             let mut mount = json!({ "Type": "volume", "Source": source, "Target": path, "ReadOnly": is_read_only });

@@ -6,6 +6,7 @@
 
 mod files;
 mod oracle;
+mod recording;
 mod steps;
 mod world;
 
@@ -62,6 +63,10 @@ struct Simulation {
     files: [Vec<File>; 2],
     /// For each stack, the services that are no longer in its file.
     orphans: [BTreeSet<String>; 2],
+    /// The file of the last deploy, even if that was refused.
+    last_file: File,
+    /// The risks of the last command.
+    last_risks: Option<BTreeSet<String>>,
 }
 
 impl Simulation {
@@ -220,6 +225,7 @@ impl Simulation {
         if goes_ahead {
             *self = next;
         }
+        self.last_risks = Some(risks(plan).into_iter().map(str::to_owned).collect());
         Ok(goes_ahead)
     }
 
@@ -238,6 +244,7 @@ impl Simulation {
     ) -> Result<(), TestCaseError> {
         let mut facts = self.world.facts();
         let change = self.deploy(step.stack, &file, purpose, prunes, &facts);
+        self.last_file.clone_from(&file);
         let planned = answered(&self.world, &mut facts, |facts| plan(&change, facts));
         if self.try_out(step, &planned, &change)? {
             self.files[step.stack].push(file);
@@ -378,7 +385,17 @@ impl Simulation {
                 } else {
                     Purpose::Release
                 };
-                if let Some(file) = files.iter().nth_back(1).cloned() {
+                if let Some(mut file) = files.iter().nth_back(1).cloned() {
+                    // A rollback keeps the present replica counts.
+                    for (name, definition) in file.iter_mut().filter(|_| *is_rollback) {
+                        if let Some(present) = self
+                            .world
+                            .services
+                            .get(&format!("{}_{name}", STACKS[step.stack]))
+                        {
+                            definition.replicas = present.replicas as u64;
+                        }
+                    }
                     self.release(step, file, purpose, true)?;
                 }
             }
@@ -423,7 +440,6 @@ impl Simulation {
     }
 }
 
-/// `SWARMER_SEED` chooses other sequences.
 #[test]
 fn v10_random_commands_lose_no_data_and_are_not_refused_needlessly() {
     simulate(1);

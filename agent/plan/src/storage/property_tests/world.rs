@@ -141,8 +141,12 @@ pub(super) struct World {
     pub owners: BTreeMap<String, usize>,
     pub records: BTreeMap<String, StackStorage>,
     pub accepted_risks: BTreeSet<u64>,
-    /// Gives everything new a number, and makes Swarm's arbitrary choices.
+    /// Gives everything new a number.
     pub clock: usize,
+    /// Is added to the clock for Swarm's arbitrary choices.
+    pub chance: usize,
+    /// The number of writes so far, which names the files.
+    pub writes: usize,
 }
 
 impl World {
@@ -241,7 +245,7 @@ impl World {
                 (
                     fits(*machine),
                     !self.machines[*machine].is_drained,
-                    (machine + self.clock) % 3,
+                    (machine + self.clock + self.chance) % 3,
                 )
             });
             let best = best.unwrap();
@@ -277,7 +281,7 @@ impl World {
             });
             while self.services[&name].containers.len() < replicas && !machines.is_empty() {
                 let id = self.tick();
-                let machine = machines[id % machines.len()];
+                let machine = machines[(id + self.chance) % machines.len()];
                 let service = &self.services[&name];
                 // Docker fills an empty volume with the image's files.
                 if let (Some(path), Some(file)) = image(&service.image) {
@@ -300,8 +304,11 @@ impl World {
     }
 
     /// Each container of the service saves a new file in each of its writable mounts, or in a directory there.
-    pub(super) fn write(&mut self, name: &str) {
-        let number = self.tick();
+    /// Returns the files' paths in the containers.
+    pub(super) fn write(&mut self, name: &str) -> Vec<String> {
+        self.writes += 1;
+        let number = self.writes;
+        let mut paths = Vec::new();
         let service = &self.services[name];
         for mount in service.mounts.iter().filter(|mount| mount.is_writable) {
             let path = format!("{}{}/file-{number}", mount.path, ["", "/v2"][number % 2]);
@@ -314,8 +321,10 @@ impl World {
                     let file = service.resolve(&path, container.id).unwrap();
                     self.machines[container.machine].files.insert(file);
                 }
+                paths.push(path);
             }
         }
+        paths
     }
 
     /// What a server would observe.
