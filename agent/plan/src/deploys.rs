@@ -5,6 +5,7 @@
 //! is stored in a [`verdict`].
 
 pub mod backups;
+pub mod claims;
 pub mod confirmation;
 pub mod earlier_images;
 pub mod executors;

@@ -7,6 +7,7 @@ use swarmer_cluster::local_node::LocalNode;
 use swarmer_cluster::membership::authority::Authority;
 use swarmer_core::model::{ClusterStatus, Operator, Requester, UnixMillis};
 use swarmer_plan::access::previews::{PREVIEWS, Preview, claimed_by};
+use swarmer_plan::deploys::claims::{CLAIMS, Claim};
 use swarmer_plan::deploys::project::PROJECTS;
 use swarmer_plan::deploys::variables::pattern_of;
 use swarmer_plan::deploys::verdict::Verdict;
@@ -104,7 +105,8 @@ impl Server<'_> {
             let deploys = self.deploys;
             let name = &content.stack.name.clone();
             deploys.store.linearize().await?;
-            versions::check_running(&deploys.store.state())
+            let before = deploys.store.state();
+            versions::check_running(&before)
                 .map_err(|older| DeployError::Invalid(older.to_string()))?;
             deploys.check_variables(&content, request.pattern.as_deref())?;
             let project = request.source.project();
@@ -134,6 +136,18 @@ impl Server<'_> {
             }
             let planned = request.admit(planned)?;
             let Planned { content, plan, .. } = &*planned;
+            if let Some(claim) = Claim::new(
+                &content.stack.services,
+                &present.services,
+                clock::unix_millis(),
+            ) {
+                let add = |claims: &mut _| {
+                    claim
+                        .add_to(claims, name, &before)
+                        .map_err(DeployError::Invalid)
+                };
+                deploys.store.update(CLAIMS, add).await?;
+            }
             self.record_pattern(name, &request).await?;
             deploys.record_owners(&planned, &present.services).await?;
             self.accept(&request, &planned).await?;

@@ -111,11 +111,14 @@ impl Deploys {
         stack: &str,
         accepted: &Accepted,
     ) -> Result<Vec<String>, DeployError> {
-        // `swarmer down --volumes` must find the volumes later, also those of a stack that Docker has deployed.
-        let present = self.present(stack).await?;
+        self.store.linearize().await?;
         let services = self.engine.lasting_services(Filter::stack(stack)).await?;
         self.admit_removal(stack, &services, accepted).await?;
-        self.remember(stack, &present.services).await?;
+        // `swarmer down --volumes` must find the volumes later.
+        self.change_project(stack, |record| {
+            record.adopt_volumes(stack, services.iter().map(Service::spec))
+        })
+        .await?;
         let was_deployed = self.removed(stack).await?;
         let removed = self.engine.remove_stack(stack).await?;
         if was_deployed {

@@ -54,6 +54,14 @@ pub struct ProjectRecord {
 }
 
 impl ProjectRecord {
+    /// Adds the volumes of a stack that only Docker has deployed. Otherwise the last deploy has recorded them, and may
+    /// have made one external without replacing its service.
+    pub fn adopt_volumes<'s>(&mut self, stack: &str, present: impl Iterator<Item = &'s Spec>) {
+        if self.started == UnixMillis::ZERO {
+            self.volumes.extend(own_volumes(stack, present));
+        }
+    }
+
     /// Those of the `present` services that have data, and have not been edited since version 0.3.0 deployed them.
     pub fn unedited<'s>(&self, present: impl Iterator<Item = &'s Spec>) -> BTreeSet<String> {
         present

@@ -11,7 +11,7 @@ use super::traefik::of_traefik;
 use crate::spec::Spec;
 use crate::spec::choices::Choices;
 use crate::spec::json::labels;
-use crate::spec::labels::STACK_LABEL;
+
 use crate::spec::stack::Stack;
 use crate::spec::swarm::SwarmService;
 
@@ -33,12 +33,13 @@ fn places(site: &Site) -> impl Iterator<Item = String> {
 }
 
 /// Removes the names that another stack serves from the labels of the services that `--host` has given names.
-/// `present` has all services of the Swarm.
-pub fn drop_taken_hosts(stack: &mut Stack, choices: &Choices, present: &[SwarmService]) {
-    let own = present
-        .iter()
-        .filter(|service| service.labels.get(STACK_LABEL) == Some(&stack.name));
-    let own: BTreeSet<&String> = own.map(|service| &service.name).collect();
+/// `present` has all services of the Swarm, and `own` the names of this stack's.
+pub fn drop_taken_hosts(
+    stack: &mut Stack,
+    choices: &Choices,
+    present: &[SwarmService],
+    own: &BTreeSet<String>,
+) {
     let all = sites(present, None).sites;
     let others = all.iter().filter(|site| !own.contains(&site.name));
     let taken: BTreeSet<String> = others.flat_map(places).collect();
@@ -79,12 +80,7 @@ mod tests {
     use crate::spec::choices::Host;
 
     fn running(stack: &str, created: &str) -> SwarmService {
-        let labels = [
-            (STACK_LABEL, stack),
-            (CREATED, created),
-            (HOST, "a.com"),
-            (REDIRECT, "www.a.com"),
-        ];
+        let labels = [(CREATED, created), (HOST, "a.com"), (REDIRECT, "www.a.com")];
         SwarmService {
             id: stack.to_owned(),
             name: format!("{stack}_web"),
@@ -124,7 +120,7 @@ mod tests {
                 };
                 choices.hosts.insert("web".to_owned(), vec![host]);
             }
-            drop_taken_hosts(&mut stack, &choices, &present);
+            drop_taken_hosts(&mut stack, &choices, &present, &[service.clone()].into());
             let spec = &stack.services[&service];
             assert_eq!((spec.label(HOST), spec.find_label(REDIRECT)), expected);
         }

@@ -72,11 +72,24 @@ impl Source {
         }
     }
 
+    /// Whether a writer of this source can change the files of the other.
+    pub fn overlaps(&self, other: &Self) -> bool {
+        match (self, other) {
+            (Self::Directory(one), Self::Directory(other)) => are_nested(one, other),
+            _ => self == other,
+        }
+    }
+
     /// Whether each task gets its own files, as with the name `data-{{.Task.Slot}}`.
     pub fn is_per_task(&self) -> bool {
         let name = self.to_string();
         *self == Self::Anonymous || name.contains("{{") && name.contains(".Task.")
     }
+}
+
+/// Whether two paths are equal, or one is inside the other.
+pub(crate) fn are_nested(one: &str, other: &str) -> bool {
+    Path::new(one).starts_with(other) || Path::new(other).starts_with(one)
 }
 
 /// Anything that is mounted in a service's containers.

@@ -261,7 +261,7 @@ impl Planner<'_> {
                 if is_generated(spec, &mount) && self.hides_files(spec, &mount) {
                     let Mount { path, source, .. } = &mount;
                     let what = format!(
-                        "The image of {name} has files at {path}, but the volume {source} would hide them with those of an earlier image. If they belong to the release, label the service with `{CACHE_LABEL}: {path}`. The volume is kept."
+                        "The image of {name} has files at {path}, but the volume {source} would hide them with those of an earlier image. If they belong to the release, label the service with `{CACHE_LABEL}: {path}`. It then no longer finds the files that it has written there, so mount a volume for those. They stay in {source}."
                     );
                     problems.push(risk(ProblemCode::ImageFilesHidden, name, path, what));
                 }

@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
 use super::questions::{Answer, Content, Lookup, Question};
-use super::record::{ServiceStorage, are_nested};
+use super::record::ServiceStorage;
 use super::{Planner, StorageFacts, risk};
 use crate::deploys::start_check::is_idle;
 use crate::problem_code::ProblemCode;
@@ -13,7 +13,7 @@ use crate::spec::labels::CACHE_LABEL;
 use crate::spec::machine::Machine;
 use crate::spec::pins::{ServiceVolumes, names_a_host, pinned_by};
 use crate::spec::stopped::{NO_NODE, NOT_RESTORED};
-use crate::spec::storage::Source;
+use crate::spec::storage::{Source, are_nested};
 use crate::spec::{Node, Spec, slow_stop};
 use crate::stacks::stack_changes::StackProblem;
 use crate::volumes::required_host_paths;

@@ -12,7 +12,7 @@ use crate::spec::Spec;
 use crate::spec::host_data::HostData;
 use crate::spec::machine::Machine;
 use crate::spec::one_off::is_run;
-use crate::spec::storage::{Mount, Source};
+use crate::spec::storage::{Mount, Source, are_nested};
 
 /// One record for each stack, named after the stack.
 pub const STORAGE: Record<StackStorage> = Record::new("storage/");
@@ -89,11 +89,6 @@ impl ServiceStorage {
                 lasting.any(|old| are_nested(&own.path, &old.path))
             })
     }
-}
-
-/// Whether two paths are equal, or one is inside the other.
-pub(super) fn are_nested(one: &str, other: &str) -> bool {
-    Path::new(one).starts_with(other) || Path::new(other).starts_with(one)
 }
 
 impl StackStorage {

@@ -1,6 +1,5 @@
 //! Rule 2: exclusive storage must not get another writer.
 
-use super::record::are_nested;
 use super::{Planner, Purpose, risk};
 use crate::deploys::start_check::is_idle;
 use crate::problem_code::ProblemCode;
@@ -25,14 +24,6 @@ fn containers(spec: &Spec) -> u64 {
 
 fn is_writing(spec: &Spec, source: &Source) -> bool {
     containers(spec) > 0 && !is_idle(spec) && spec.writes_to(source)
-}
-
-/// Whether a writer of one source can change the files of the other.
-fn overlap(one: &Source, other: &Source) -> bool {
-    match (one, other) {
-        (Source::Directory(one), Source::Directory(other)) => are_nested(one, other),
-        _ => one == other,
-    }
 }
 
 impl Planner<'_> {
@@ -128,7 +119,7 @@ impl Planner<'_> {
             (is_foreign || is_orphan(name) || is_orphan(other.name()))
                 && (containers(other) > 0 && !is_idle(other) || has_claim)
                 && other.storage().any(|theirs| {
-                    overlap(&theirs.source, source)
+                    theirs.source.overlaps(source)
                         && (!is_shared || is_foreign && !self.is_shared_by(other, &theirs))
                 })
                 && self.may_meet(spec, other, source)

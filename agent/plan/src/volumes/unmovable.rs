@@ -32,12 +32,9 @@ pub(crate) fn lost_with(status: &ClusterStatus, member: &MemberSummary) -> Vec<S
 pub fn only_copies(status: &ClusterStatus, member: &MemberSummary) -> Option<String> {
     let volumes = local::only_on(status, &member.name);
     let volumes: Vec<&str> = volumes.iter().map(String::as_str).collect();
-    let data = if volumes.is_empty() {
-        lost_with(status, member).into_iter().next()?
-    } else {
-        format!("its Docker volumes: {}", list(&volumes))
-    };
-    Some(format!("no other node has the data in {data}"))
+    let mut data = lost_with(status, member);
+    data.extend((!volumes.is_empty()).then(|| format!("its Docker volumes: {}", list(&volumes))));
+    (!data.is_empty()).then(|| format!("no other node has the data in {}", data.join(", and in ")))
 }
 
 /// Describes the data that services lose if the member is drained. A service that is bound to the node waits for it.

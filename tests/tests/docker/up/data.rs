@@ -2,6 +2,7 @@
 
 use anyhow::{Result, ensure};
 use harness::Cluster;
+use serde_json::json;
 
 use super::{BASE, Project, operator, sh};
 
@@ -131,4 +132,29 @@ volumes: {{ rows: {{}} }}"
     sh(cluster.node("s1"), &by_hand)?;
     project.fails("volume move archive_rows w1", "the container reader on s1")?;
     sh(cluster.node("s1"), "docker rm -f reader").map(drop)
+}
+
+/// Two stacks ask for one volume at the same time. The one that gets it then makes it external.
+pub(super) fn check_two_stacks(cluster: &Cluster) -> Result<()> {
+    let project = Project::new(cluster, "rivals")?;
+    let compose = |volume| {
+        let db = json!({ "volumes": ["rows:/data"], "restart": "always" });
+        project.compose(json!({ "services": { "db": db }, "volumes": { "rows": volume } }))
+    };
+    compose(json!({ "name": "contested" }))?;
+    let up = |name: &str| project.attempt(&format!("up --name {name}"));
+    let (first, second) = std::thread::scope(|scope| {
+        let first = scope.spawn(|| up("first"));
+        let second = up("second");
+        (first.join().unwrap(), second)
+    });
+    let (first, second) = (first?, second?);
+    ensure!(first.0 != second.0, "{first:?}\n{second:?}");
+    let winner = if first.0 { "first" } else { "second" };
+    project.in_volume("contested", "echo row >rows")?;
+    compose(json!({ "name": "contested", "external": true }))?;
+    project.run(&format!("up --name {winner}"))?;
+    project.run(&format!("down --name {winner} --volumes --yes"))?;
+    ensure!(project.in_volume("contested", "cat rows")? == "row\n");
+    Ok(())
 }

@@ -49,6 +49,7 @@ const CHECKS: &[(&str, Check)] = &[
     ("local data", data::check),
     ("conversion", data::check_conversion),
     ("a removed service", data::check_removed_service),
+    ("two stacks", data::check_two_stacks),
 ];
 
 #[test]

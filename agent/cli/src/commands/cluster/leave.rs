@@ -70,7 +70,7 @@ pub(crate) async fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<
         if let Some(loss) = member.and_then(|member| only_copies(&status, member)) {
             return Err(Failure::new(
                 format!("{name} stays, because {loss}"),
-                "Copy that data to another node, or pin its volume. To leave without it, add --accept-loss.",
+                "Pin the volumes, and copy any other data that you need to another node. Then add --accept-loss.",
             ));
         }
     }

@@ -12,7 +12,7 @@ use swarmer_http::base::{Outcome, Problem, Reply, Request, parse_uint};
 use swarmer_plan::access::previews::claimed_by;
 use swarmer_plan::deploys::project::{
     Command, DiscardedVolume, ImageAnswer, ImageRequest, PROJECTS, ProjectState, UpRequest,
-    own_volumes, validate,
+    validate,
 };
 use swarmer_plan::deploys::verdict::Verdict;
 use swarmer_plan::planner::options::{RequestOptions, StackOptions};
@@ -49,9 +49,7 @@ pub(crate) async fn show(api: Api, request: Request) -> Outcome {
     let undone_jobs = deploys.jobs_to_repeat(name).await?;
     let state = api.store().state();
     let mut record = state.get(PROJECTS.named(name))?;
-    record
-        .volumes
-        .extend(own_volumes(name, present.services.values()));
+    record.adopt_volumes(name, present.services.values());
     let mut pinned = BTreeSet::from_iter(state.get(VOLUMES)?.volumes.into_keys());
     if request.caller.is_deployer() {
         let mounted = BTreeSet::from_iter(present.services.values().flat_map(volumes));
@@ -114,7 +112,11 @@ pub(crate) async fn up(api: Api, request: Request) -> Outcome {
         setting.check().map_err(Problem::Bad)?;
     }
     let present = swarmer_plan::swarm::services(&api.store().state())?;
-    drop_taken_hosts(&mut input.stack, &input.settings.choices, &present);
+    let deploys = api.parts().deploys()?;
+    if !input.settings.choices.hosts.is_empty() {
+        let own = deploys.present(name).await?.services.into_keys().collect();
+        drop_taken_hosts(&mut input.stack, &input.settings.choices, &present, &own);
+    }
     let mut others = None;
     if input.is_partial {
         others = other_services(&api, &input).await?;
@@ -124,7 +126,6 @@ pub(crate) async fn up(api: Api, request: Request) -> Outcome {
         input.stack.keep_variables_of(others);
     }
     let checkout = input.inputs.as_ref().and_then(|inputs| inputs.git.as_ref());
-    let deploys = api.parts().deploys()?;
     let checkout = checkout.filter(|_| input.has_default_name);
     let mut predecessors = checkout.map_or_default(|checkout| deploys.predecessors(name, checkout));
     predecessors.retain(|other| api.sees_stack(&request, Some(other)));
