@@ -163,7 +163,9 @@ impl Deploys {
     async fn step(&self, deploy: &Deploy, execution: &mut Execution) -> Result<(), DeployError> {
         let Content { stack, options } = &execution.content;
         let rollout = &execution.rollout;
-        if deploy.progress == Progress::Wanted && rollout.is_all_applied() {
+        let now = clock::unix_millis();
+        let observation = self.observe(&stack.name).await?;
+        if deploy.progress == Progress::Wanted && rollout.is_written(&observation) {
             if rollout.is_empty() {
                 // A rollback of a stack that has only jobs may still have to remove services.
                 let none = BTreeSet::new();
@@ -173,8 +175,6 @@ impl Deploys {
             }
             return self.mark_written(&stack.name, deploy).await;
         }
-        let now = clock::unix_millis();
-        let observation = self.observe(&stack.name).await?;
         // The supervisor's next round would delay the result.
         self.supervise(&observation, now).await;
         let step = self.next_step(deploy, execution, &observation).await?;
@@ -437,7 +437,10 @@ impl Deploys {
                 }
                 let (history, _) = super::read_history(&store, &stack).unwrap_or_default();
                 history.deploys.last().is_some_and(|last| {
-                    (last.number, last.carrier) == (number, me) && last.progress == Progress::Wanted
+                    // A cancelled update is resumed after all services have been written once.
+                    let may_resume = last.progress == Progress::Done && history.removed.is_none();
+                    (last.number, last.carrier) == (number, me)
+                        && (last.progress == Progress::Wanted || may_resume)
                 })
             }
             .boxed()

@@ -1,17 +1,20 @@
-//! Requests a stack's URLs through the proxy, before and after a deploy.
+//! Requests a stack's URLs through the proxy, and connects to its published ports, before and after a deploy.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
 use std::time::Duration;
 
 use futures_util::future::join_all;
 use swarmer_core::model::UnixMillis;
 use swarmer_plan::deploys::Deploy;
-use swarmer_plan::deploys::sites::{Evidence, SitesStep};
+use swarmer_plan::deploys::sites::{Evidence, PortProbe, SitesStep};
+use swarmer_plan::deploys::start_check::is_idle;
 use swarmer_plan::deploys::verdict::{Verdict, verdict_of};
 use swarmer_plan::proxy::{Preflight, Response, Route, Unreachable};
 use swarmer_plan::spec::{Service, Spec};
 use swarmer_plan::stacks::observation::Observation;
 use swarmer_runtime::task::clock;
+use tokio::net::TcpStream;
 
 use super::{Content, DeployError, Deploys};
 use crate::proxy::{self, site_probe};
@@ -28,10 +31,55 @@ impl Deploys {
         verdict: &Verdict,
         content: &Content,
     ) -> Result<(), DeployError> {
-        let mut routes = self.routes(content, &self.observe(&content.stack.name).await?)?;
+        let observation = self.observe(&content.stack.name).await?;
+        let mut routes = self.routes(content, &observation)?;
         routes.retain(|route| !verdict.answered.contains(&route.id()));
-        let responses = request(routes, &[], TIMEOUT_BEFORE).await;
-        self.record_answers(deploy, verdict, &responses).await
+        let (responses, ports) = tokio::join!(
+            request(routes, &[], TIMEOUT_BEFORE),
+            self.probe_ports(content, &observation)
+        );
+        self.record_answers(deploy, verdict, &responses, &ports)
+            .await
+    }
+
+    /// Connects to the TCP ports in the routing mesh, at this server's address. Without IPVS, there is no mesh.
+    async fn probe_ports(&self, content: &Content, observation: &Observation) -> Vec<PortProbe> {
+        let own = self
+            .store
+            .state()
+            .member(self.node)
+            .map(|member| member.address);
+        let Some(address) = own.filter(|_| Path::new("/proc/net/ip_vs").exists()) else {
+            return Vec::new();
+        };
+        let services = observation.services.iter().filter(|service| {
+            let spec = service.spec();
+            content.has_service(spec.name())
+                && !is_idle(spec)
+                && spec.replicas() != Some(0)
+                && !spec.is_job()
+        });
+        let ports = services.flat_map(|service| {
+            let ports = service
+                .published_ports()
+                .filter(|port| !port.is_host_mode() && port.protocol_or_tcp() == "tcp");
+            ports.filter_map(|port| {
+                Some((
+                    service.name().to_owned(),
+                    u16::try_from(port.published()?).ok()?,
+                ))
+            })
+        });
+        let probes = ports.map(|(service, port)| async move {
+            let connected =
+                tokio::time::timeout(TIMEOUT_BEFORE, TcpStream::connect((address, port))).await;
+            PortProbe {
+                service,
+                port,
+                is_open: matches!(connected, Ok(Ok(_))),
+            }
+        });
+        join_all(Vec::from_iter(probes)).await
     }
 
     /// Requests each URL once. `elapsed` is the time since the first request. Without it, nothing is waited for.
@@ -45,9 +93,13 @@ impl Deploys {
         let routes = self.routes(content, observation)?;
         let mut unreachable = proxy::unreachable(&self.store).await;
         unreachable.retain(|(_, unreachable)| content.has_service(&unreachable.service));
-        let responses = request(routes, &unreachable, TIMEOUT).await;
+        let (responses, ports) = tokio::join!(
+            request(routes, &unreachable, TIMEOUT),
+            self.probe_ports(content, observation)
+        );
         let verdict = verdict_of(&self.store.state(), deploy).unwrap_or_default();
         let evidence = Evidence {
+            ports: &ports,
             responses: &responses,
             unreachable: &unreachable,
             answered: &verdict.answered,
@@ -56,7 +108,8 @@ impl Deploys {
             has_default_timeout: verdict.has_default_timeout,
         };
         let step = evidence.decide();
-        self.record_answers(deploy, &verdict, &responses).await?;
+        self.record_answers(deploy, &verdict, &responses, &ports)
+            .await?;
         Ok(step)
     }
 
@@ -106,11 +159,16 @@ impl Deploys {
         deploy: &Deploy,
         verdict: &Verdict,
         responses: &[(Route, Option<Response>)],
+        ports: &[PortProbe],
     ) -> Result<(), DeployError> {
         let is_good =
             |response: &Option<Response>| response.as_ref().is_some_and(Response::is_good);
         let good = responses.iter().filter(|(_, response)| is_good(response));
-        let good: BTreeSet<String> = good.map(|(route, _)| route.id()).collect();
+        let open = ports
+            .iter()
+            .filter(|probe| probe.is_open)
+            .map(PortProbe::id);
+        let good: BTreeSet<String> = good.map(|(route, _)| route.id()).chain(open).collect();
         // A deploy of version 0.2.0 has no verdict, and must not get an empty one.
         if good.is_subset(&verdict.answered) || verdict.begun == UnixMillis::ZERO {
             return Ok(());

@@ -70,10 +70,11 @@ impl LocalEngine {
             let present = found.service(name);
             present.is_some_and(|present| {
                 let mut service = changes(&found, stack, name, present);
-                // The leader adds the constraints of pinned volumes at any time.
-                let is_placement =
-                    |key: &[String]| key.get(1).is_some_and(|key| key == "placement");
-                service.changes.retain(|change| !is_placement(&change.key));
+                // The leader adds the constraints of pinned volumes at any time, and the ports may await their update.
+                let may_differ = |key: &[String]| {
+                    key == ["ports"] || key.get(1).is_some_and(|key| key == "placement")
+                };
+                service.changes.retain(|change| !may_differ(&change.key));
                 service.replaces_tasks()
             })
         };

@@ -4,6 +4,7 @@
 mod cancelled;
 mod commands;
 mod crashes;
+mod mesh;
 mod reasons;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -39,6 +40,8 @@ pub struct Goal {
     off: BTreeSet<String>,
     /// The services whose dependents are written even if they fail.
     optional: BTreeSet<String>,
+    /// The services that have ports in the routing mesh.
+    in_mesh: BTreeSet<String>,
     /// The services whose failed updates Docker rolls back.
     rolled_back_by_docker: BTreeSet<String>,
     /// How long each service may take to pass its health check, in milliseconds.
@@ -121,8 +124,13 @@ impl Goal {
             .iter()
             .filter(|(_, spec)| spec.failure_action() == "rollback");
         let off = stack.services.iter().filter(|(_, spec)| is_off(spec));
+        let in_mesh = stack
+            .services
+            .iter()
+            .filter(|(_, spec)| !spec.mesh_ports().is_empty());
         Self {
             services: services.collect(),
+            in_mesh: in_mesh.map(|(name, _)| name.clone()).collect(),
             off: off.map(|(name, _)| name.clone()).collect(),
             rolled_back_by_docker: rolled_back.map(|(name, _)| name.clone()).collect(),
             optional: stack.optional.clone(),
@@ -313,6 +321,7 @@ impl Rollout {
             };
         }
         self.failing_since = None;
+        self.add_mesh_ports(&mut services, observation);
         let unwritten = self.goal.services.iter();
         let unwritten: Vec<_> = unwritten
             .filter(|(name, _)| !self.applied.contains_key(*name))

@@ -1,4 +1,4 @@
-//! The last step of a deploy: decides from the responses of the stack's URLs whether its visitors are served.
+//! The last step of a deploy: decides from the stack's URLs and published ports whether its visitors are served.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -13,7 +13,22 @@ const SERVER_ERROR: Duration = Duration::from_secs(30);
 /// An application that does not listen yet, or a gateway in front of one, may only be slow to start.
 const SLOW_START: Duration = Duration::from_mins(2);
 
+/// A TCP port in the routing mesh, and whether a server could connect to it.
+pub struct PortProbe {
+    pub service: String,
+    pub port: u16,
+    pub is_open: bool,
+}
+
+impl PortProbe {
+    /// Its name among the routes that have answered.
+    pub fn id(&self) -> String {
+        format!("{}/tcp", self.port)
+    }
+}
+
 pub struct Evidence<'e> {
+    pub ports: &'e [PortProbe],
     /// The response is `None` while the backend is known to be starting.
     pub responses: &'e [(Route, Option<Response>)],
     /// The stack's services that the proxy cannot reach, each with the node that reports it.
@@ -46,6 +61,20 @@ struct Problem {
     fails_deploy: bool,
 }
 
+impl Problem {
+    /// Only what has answered before fails a deploy.
+    fn new(mut text: String, patience: Duration, has_answered: bool) -> Self {
+        if has_answered {
+            text += ", although it worked before";
+        }
+        Self {
+            text,
+            patience,
+            fails_deploy: has_answered,
+        }
+    }
+}
+
 impl Evidence<'_> {
     pub fn decide(&self) -> SitesStep {
         let starting = self.unreachable.iter();
@@ -54,17 +83,26 @@ impl Evidence<'_> {
             .map(|(node, diagnosis)| diagnosis.describe(node))
             .collect();
         let mut failing_urls = Vec::new();
-        for (route, response) in self.responses {
-            let Some(problem) = self.problem(route, response.as_ref()) else {
-                continue;
-            };
+        let mut warnings = Vec::new();
+        let routes = self.responses.iter();
+        let routes = routes.filter_map(|(route, response)| {
+            Some((
+                &route.service,
+                self.problem(route, response.as_ref())?,
+                true,
+            ))
+        });
+        let closed = self.ports.iter().filter(|probe| !probe.is_open);
+        let closed = closed.map(|probe| (&probe.service, self.closed_port(probe), false));
+        for (service, problem, is_url) in routes.chain(closed) {
             let may_be_slow = problem.patience == SLOW_START && problem.fails_deploy;
             let is_due =
                 self.elapsed >= problem.patience && (self.has_default_timeout || !may_be_slow);
             match (is_due || self.is_late, problem.fails_deploy) {
                 (false, _) if waiting.contains(&problem.text) => {}
                 (false, _) => waiting.push(problem.text),
-                (true, false) => failing_urls.push(problem.text),
+                (true, false) if is_url => failing_urls.push(problem.text),
+                (true, false) => warnings.push(problem.text),
                 (true, true) => {
                     let failure = match (is_due, may_be_slow) {
                         (false, _) => Failure::timeout(&problem.text),
@@ -74,7 +112,7 @@ impl Evidence<'_> {
                             problem.text.trim_end_matches('.')
                         )),
                     };
-                    let service = Some(route.service.clone());
+                    let service = Some(service.clone());
                     return SitesStep::Fail(Failure { service, ..failure });
                 }
             }
@@ -83,12 +121,29 @@ impl Evidence<'_> {
             return SitesStep::Wait(waiting);
         }
         let unreachable = self.unreachable.iter();
+        warnings.extend(unreachable.map(|(node, diagnosis)| diagnosis.describe(node)));
         SitesStep::Pass {
-            warnings: unreachable
-                .map(|(node, diagnosis)| diagnosis.describe(node))
-                .collect(),
+            warnings,
             failing_urls,
         }
+    }
+
+    /// Many images publish a port on which nothing listens, so such a port delays a deploy only briefly.
+    fn closed_port(&self, probe: &PortProbe) -> Problem {
+        let has_answered = self.answered.contains(&probe.id());
+        let text = format!(
+            "the published port {} of {} accepts no connection",
+            probe.port, probe.service
+        );
+        Problem::new(
+            text,
+            if has_answered {
+                SLOW_START
+            } else {
+                MISCONFIGURED
+            },
+            has_answered,
+        )
     }
 
     fn problem(&self, route: &Route, response: Option<&Response>) -> Option<Problem> {
@@ -124,15 +179,7 @@ impl Evidence<'_> {
             Response::Status(status @ 502..=504) => (format!("{url} answers {status}"), SLOW_START),
             Response::Status(status) => (format!("{url} answers {status}"), SERVER_ERROR),
         };
-        Some(Problem {
-            text: if has_answered {
-                format!("{text}, although it worked before")
-            } else {
-                text
-            },
-            patience,
-            fails_deploy: has_answered,
-        })
+        Some(Problem::new(text, patience, has_answered))
     }
 }
 
@@ -175,6 +222,7 @@ mod tests {
             let result = |second: u64| {
                 let evidence = Evidence {
                     responses: &[(route.clone(), Some(self.response.clone()))],
+                    ports: &[],
                     unreachable: unreachable.as_slice(),
                     answered: &answered,
                     elapsed: Duration::from_millis(second * 1000),
@@ -193,6 +241,38 @@ mod tests {
                 .find_map(|second| Some((second, result(second)?)))
                 .unwrap()
         }
+    }
+
+    #[test]
+    fn d3_a_port_that_worked_must_work_again() {
+        let decide = |is_open, answered: &[&str], seconds| {
+            let evidence = Evidence {
+                ports: &[PortProbe {
+                    service: "shop_web".to_owned(),
+                    port: 8080,
+                    is_open,
+                }],
+                responses: &[],
+                unreachable: &[],
+                answered: &answered.iter().map(|id| (*id).to_owned()).collect(),
+                elapsed: Duration::from_secs(seconds),
+                is_late: false,
+                has_default_timeout: true,
+            };
+            match evidence.decide() {
+                SitesStep::Wait(_) => "wait".to_owned(),
+                SitesStep::Fail(failure) => failure.reason,
+                SitesStep::Pass { warnings, .. } => format!("pass {warnings:?}"),
+            }
+        };
+        assert_eq!(decide(true, &[], 0), "pass []");
+        assert_eq!(decide(false, &[], 14), "wait");
+        assert_eq!(
+            decide(false, &[], 15),
+            r#"pass ["the published port 8080 of shop_web accepts no connection"]"#
+        );
+        assert_eq!(decide(false, &["8080/tcp"], 119), "wait");
+        assert!(decide(false, &["8080/tcp"], 120).contains("although it worked before"));
     }
 
     #[test]

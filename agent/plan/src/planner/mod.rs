@@ -227,6 +227,10 @@ impl Planner<'_> {
             if self.options.recreates(present, spec) {
                 "The service is removed and created again, because its mode changes."
                     .clone_into(&mut changes.how);
+            } else if present.is_some_and(|present| spec.needs_two_updates(present))
+                && changes.is_written()
+            {
+                changes.how += " The replicas are replaced twice, and the ports in the routing mesh are closed in between.";
             } else if spec.is_global() && present.is_some_and(|present| starts(present, spec)) {
                 "The service was stopped, and starts again.".clone_into(&mut changes.how);
             }

@@ -18,6 +18,7 @@ pub mod labels;
 pub mod latency;
 pub mod machine;
 pub mod mask;
+mod mesh;
 pub mod needs;
 pub mod node;
 pub mod one_off;

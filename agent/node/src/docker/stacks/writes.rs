@@ -253,6 +253,9 @@ impl LocalEngine {
                     image = Some(lasting_spec(&present).image().into());
                 }
                 spec.set_force_update(wanted);
+                if spec.needs_two_updates(present.spec()) {
+                    spec.remove_mesh_ports();
+                }
                 ("service update", update_path(&present, ""))
             }
         };

@@ -460,3 +460,21 @@ fn a_service_may_change_to_the_copy_of_its_image() {
     swarm.add("web", 1, "running", 1);
     assert_eq!(swarm.run(2).1, "succeed");
 }
+
+#[test]
+fn changed_ports_are_written_when_the_tasks_with_the_earlier_ones_have_stopped() {
+    let mut web = replicated("web", 1);
+    web["Spec"]["EndpointSpec"]["Ports"] = json!([{ "PublishedPort": 8080, "TargetPort": 80 }]);
+    let mut swarm = Swarm::of(std::slice::from_ref(&web));
+    swarm.seen.services[0] = replicated("web", 1);
+    swarm.add("web", 1, "running", -30)["DesiredState"] = json!("shutdown");
+    swarm.add("web", 1, "running", 1);
+    assert!((1..12).all(|second| swarm.step(second).starts_with("wait")));
+    assert!(!swarm.rollout.is_written(&swarm.seen));
+
+    swarm.set(0, "shutdown", 12);
+    assert_eq!(swarm.run(12).1, "apply last web");
+    swarm.seen.services[0] = web;
+    assert!(swarm.rollout.is_written(&swarm.seen));
+    assert_eq!(swarm.run(20), (25, "succeed".to_owned()));
+}
