@@ -34,6 +34,10 @@ pub const ENGINE_NAME: Fact<String> = Fact::text("engine_name");
 pub const ENGINE_ROLE: Fact<EngineRole> = Fact::text("engine_role");
 /// Why the node cannot apply its members-only firewall. Empty if it can, and absent if the firewall is off.
 pub const FIREWALL_ERROR: Fact<String> = Fact::text("firewall_error");
+/// Why the node cannot restore Docker's iptables rules after a flush.
+pub const DOCKER_RULES_ERROR: Fact<String> = Fact::text("docker_rules_error");
+/// Why the node cannot load the filter that keeps encrypted networks from sending plain text.
+pub const PLAINTEXT_FILTER_ERROR: Fact<String> = Fact::text("plaintext_filter_error");
 /// Whether the node's kernel has IPVS, which Swarm's virtual IPs and routing mesh need.
 pub const IPVS: Fact<bool> = Fact::text("ipvs");
 /// Reported by the leader of a recovered cluster: the removed servers that still run their old state.

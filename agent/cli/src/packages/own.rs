@@ -31,6 +31,8 @@ const PACKAGE_FILES: &[(&str, &str)] = package_files![
     "prerm",
     "resolv-conf.conf",
     "swarmer-console@.service",
+    "swarmer-dead-tasks.path",
+    "swarmer-dead-tasks.service",
     "swarmer-entry.service",
     "swarmer-failure.service",
     "swarmer-floating-ip.service",

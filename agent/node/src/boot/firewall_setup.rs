@@ -9,6 +9,7 @@ use swarmer_plan::node_checks::public_address;
 use swarmer_runtime::task::Chain;
 
 use super::agent::Agent;
+use crate::firewall::docker_rules::DockerRules;
 use crate::firewall::{self, Firewall};
 
 /// Runs before the agent listens on any port, and before it waits for its address.
@@ -43,6 +44,18 @@ pub(super) fn start(agent: &Agent) {
             "dead nodes",
             firewall::dead_nodes::run(Arc::clone(&agent.store), agent.tasks.shutdown().clone()),
         );
+    }
+    // A node on a loopback address shares its host.
+    if config.docker.enabled && !agent.node.address.is_loopback() {
+        let engine = Arc::clone(&agent.engine);
+        let report = Arc::clone(&agent.report);
+        let rules = DockerRules::run(
+            engine,
+            report,
+            agent.node.address,
+            agent.tasks.shutdown().clone(),
+        );
+        agent.tasks.spawn("Docker's iptables rules", rules);
     }
     if !config.firewall.enabled {
         return;

@@ -22,9 +22,10 @@ use swarmer_runtime::task::{Chain, Looper, Next, Round, RoundResult, Shutdown, c
 use tokio::sync::watch;
 
 use super::{EngineDisk, EngineRoot};
+use crate::docker::dockerd::engine_start;
 use crate::docker::image_copies::image_root;
 use crate::docker::{EngineError, LocalEngine};
-use crate::node_checks::{engine_start, read_engine_settings};
+use crate::node_checks::read_engine_settings;
 
 const FILE: &str = "own-images.json";
 const VERSION: JsonVersion = JsonVersion::FIRST;

@@ -1,8 +1,14 @@
 //! Finds the process of the Docker Engine.
 
+use std::time::SystemTime;
 use std::{fs, io};
 
 pub(crate) const PID_FILE: &str = "/run/docker.pid";
+
+/// When the running engine was started.
+pub(crate) fn engine_start() -> Option<SystemTime> {
+    fs::metadata(PID_FILE).and_then(|file| file.modified()).ok()
+}
 
 pub(crate) fn recorded_pid() -> io::Result<i32> {
     let text = fs::read_to_string(PID_FILE)?;

@@ -22,7 +22,7 @@ mod jobs;
 mod lists;
 mod local;
 pub mod logins;
-mod networks;
+pub(crate) mod networks;
 mod operations;
 mod ownership;
 mod pinned;

@@ -23,6 +23,15 @@ use super::stacks::NETWORKS;
 const RECREATED_WITHIN: Duration = Duration::from_secs(30);
 const RETRY: Duration = Duration::from_millis(200);
 
+/// The name of the interface that has `address`, without the label of an alias such as `eth0:1`.
+pub(crate) fn interface_of(address: IpAddr) -> Option<String> {
+    let interfaces = if_addrs::get_if_addrs().ok()?;
+    let found = interfaces
+        .iter()
+        .find(|interface| interface.ip() == address)?;
+    found.name.split(':').next().map(str::to_owned)
+}
+
 /// Returns the MTU of the interface that has this address.
 ///
 /// /sys may show another network namespace, so this asks for the route to the link's multicast group. Nothing is sent.

@@ -1,15 +1,19 @@
 //! Refuses this engine's new gossip connections to dead nodes. Before Docker starts the first task of an overlay
 //! network, it connects to that network's nodes, and would wait 10 s for a dead one (safety.md, S6).
+//! Also lists the dead nodes for [`swarmer_plan::network::dead_tasks`].
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
 use swarmer_cluster::store::{Store, Watch};
 use swarmer_core::model::Topic;
+use swarmer_plan::network::dead_tasks::DEAD_NODES;
 use swarmer_plan::network::firewall::FAILOVER_TABLE;
+use swarmer_runtime::disk::{self, DiskError};
 use swarmer_runtime::task::{Looper, Next, Round, RoundResult, Shutdown};
 
 use super::nft::Nft;
@@ -55,6 +59,15 @@ fn rules(dead: &BTreeSet<IpAddr>) -> String {
     Vec::from_iter(tables).concat()
 }
 
+fn write_list(dead: &BTreeSet<IpAddr>) -> Result<(), DiskError> {
+    let path = Path::new(DEAD_NODES);
+    if dead.is_empty() {
+        return disk::remove(path);
+    }
+    let lines = Vec::from_iter(dead.iter().map(ToString::to_string));
+    disk::replace(path, lines.join("\n").as_bytes(), 0o600)
+}
+
 impl Round for DeadNodes {
     async fn wake(&mut self) {
         self.members.changed().await;
@@ -87,10 +100,13 @@ impl Round for DeadNodes {
             .filter(|(_, runs)| !runs)
             .map(|(address, _)| *address)
             .collect();
-        if (dead != self.rejected || !dead.is_empty() && rounds.is_multiple_of(5))
-            && let Err(error) = Nft::default().load(FAILOVER_TABLE, &rules(&dead)).await
-        {
-            tracing::debug!(%error, "a failover may wait for a dead node");
+        if dead != self.rejected || !dead.is_empty() && rounds.is_multiple_of(5) {
+            if let Err(error) = write_list(&dead) {
+                tracing::debug!(%error, "the load balancers keep the tasks of a dead node until Docker gives it up");
+            }
+            if let Err(error) = Nft::default().load(FAILOVER_TABLE, &rules(&dead)).await {
+                tracing::debug!(%error, "a failover may wait for a dead node");
+            }
         }
         self.rejected = dead;
         Ok(if probed.is_empty() {

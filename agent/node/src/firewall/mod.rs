@@ -2,6 +2,7 @@
 //! [`swarmer_plan::network::firewall`] decides the rules.
 
 pub(crate) mod dead_nodes;
+pub(crate) mod docker_rules;
 pub mod isolation;
 pub(crate) mod nft;
 mod swarm_peers;

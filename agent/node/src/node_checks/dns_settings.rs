@@ -6,7 +6,7 @@ use std::time::SystemTime;
 use swarmer_core::config::decode_lossy;
 use swarmer_plan::node_checks::{EngineDns, config_file};
 
-use crate::docker::dockerd::{self, PID_FILE};
+use crate::docker::dockerd::{self, engine_start};
 
 #[derive(Default)]
 pub(super) struct EngineDnsReader {
@@ -26,11 +26,6 @@ impl EngineDnsReader {
             EngineDns::inherited(&resolv_conf(), &text("/run/systemd/resolve/resolv.conf"))
         })
     }
-}
-
-/// When the running engine was started.
-pub(crate) fn engine_start() -> Option<SystemTime> {
-    fs::metadata(PID_FILE).and_then(|file| file.modified()).ok()
 }
 
 /// Calls `read` with the arguments of `dockerd` and the text of its daemon.json.

@@ -13,7 +13,7 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use dns_settings::EngineDnsReader;
-pub(crate) use dns_settings::{engine_start, read_engine_settings};
+pub(crate) use dns_settings::read_engine_settings;
 use futures_util::future::join_all;
 pub(crate) use overlay::OverlayProbes;
 pub use probes::server_resolves;
@@ -32,6 +32,8 @@ use swarmer_plan::site::SITE_REPORT;
 use swarmer_runtime::task::{Looper, Next, Round, RoundResult, Shutdown};
 
 use crate::docker::LocalEngine;
+use crate::docker::dockerd::engine_start;
+use crate::docker::networks::interface_of;
 
 /// The time between rounds while nothing is wrong.
 const INTERVAL: Duration = Duration::from_secs(120);
@@ -192,7 +194,7 @@ impl NodeChecks {
     /// neither Docker's gossip nor VXLAN answers a probe.
     fn own_ports(&self, rules: &Rules, peers: &[Member], data_port: u16) -> Vec<Problem> {
         let (IpAddr::V4(destination), Some(interface)) =
-            (self.node.address, probes::interface_of(self.node.address))
+            (self.node.address, interface_of(self.node.address))
         else {
             return Vec::new();
         };

@@ -99,15 +99,6 @@ pub(super) async fn firewall_rules() -> Rules {
     }
 }
 
-/// The name of the interface that has `address`, without the label of an alias such as `eth0:1`.
-pub(super) fn interface_of(address: IpAddr) -> Option<String> {
-    let interfaces = if_addrs::get_if_addrs().ok()?;
-    let found = interfaces
-        .iter()
-        .find(|interface| interface.ip() == address)?;
-    found.name.split(':').next().map(str::to_owned)
-}
-
 pub(super) fn is_udp_port_bound(port: u16) -> bool {
     let sockets = procfs::net::udp().unwrap_or_default();
     sockets

@@ -24,6 +24,8 @@ pub(super) fn findings(status: &ClusterStatus) -> Vec<Finding> {
             let found = [
                 clock(member, usual),
                 firewall(member),
+                docker_rules(member),
+                plaintext_filter(member),
                 left_drained(status, member),
                 certificate(member, status.time),
             ];
@@ -86,6 +88,30 @@ fn firewall(member: &MemberSummary) -> Option<Finding> {
             .evidence(error)
             .cost("The node's members-only ports may be open to everyone, or closed to new members.")
             .next("Fix the cause, or set `firewall: { enabled: false }` in the node's swarmer.yaml and restart its agent.")
+    })
+}
+
+fn docker_rules(member: &MemberSummary) -> Option<Finding> {
+    let error = member.reported(facts::DOCKER_RULES_ERROR);
+    (!error.is_empty()).then(|| {
+        Finding::fails(FindingCode::NodeDockerRulesLost, &member.name, "has lost Docker's firewall rules, and cannot restore them")
+            .evidence(error)
+            .cost("Its published ports are closed, and its containers reach neither the Internet nor encrypted networks.")
+            .next(format!("Run `systemctl restart docker` on {}, which restarts its containers.", member.name))
+    })
+}
+
+fn plaintext_filter(member: &MemberSummary) -> Option<Finding> {
+    let error = member.reported(facts::PLAINTEXT_FILTER_ERROR);
+    (!error.is_empty()).then(|| {
+        Finding::warns(
+            FindingCode::NodePlaintextFilterFailed,
+            &member.name,
+            "cannot load the filter that guards its encrypted networks",
+        )
+        .evidence(error)
+        .cost("After a flush of its firewall, these networks send plain text for a few seconds.")
+        .next("Install iproute2, and a kernel with the modules sch_ingress and cls_bpf.")
     })
 }
 

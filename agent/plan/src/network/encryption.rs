@@ -1,10 +1,13 @@
 //! Decides whether a new overlay network gets Docker's IPsec encryption, and which MTU it gets.
 
+use std::collections::BTreeSet;
+
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use swarmer_core::model::list;
 use swarmer_core::state::Record;
 
+use crate::spec::json::{items, string};
 use crate::spec::views::NetworkView;
 
 pub const ENCRYPTION: Record<Encryption> = Record::new("network/encryption");
@@ -60,6 +63,49 @@ impl OverlayDefaults {
 /// Whether a network, as Docker lists it, is encrypted.
 pub fn is_encrypted(network: &Value) -> bool {
     NetworkView(network).options().get(ENCRYPTED).is_some()
+}
+
+/// The `tc` filter for [`plaintext_filter`]. The priority identifies it.
+pub const FILTER: &str = "egress protocol ip priority 4789";
+const VXLAN_IDS: &str = "com.docker.network.driver.overlay.vxlanid_list";
+
+/// A classic BPF program, in the syntax of `tc`, that drops the plain VXLAN packets of the encrypted ones among
+/// these `networks`. Docker encrypts only what an iptables rule has marked, and no flush removes a `tc` filter.
+pub fn plaintext_filter(networks: &Value) -> Option<String> {
+    /// An offset that is counted from the IP header. The kernel sends VXLAN without IP options.
+    const IP: i32 = -0x10_0000;
+    const VXLAN: i32 = IP + 28;
+    const UDP: i32 = 17;
+    const HAS_ID: i32 = 0x0800_0000;
+    let instruction =
+        |code: u8, jumps: &str, value: i32| format!("{code} {jumps} {}", value.cast_unsigned());
+    let load_byte = |offset| instruction(0x30, "0 0", offset);
+    let load_word = |offset| instruction(0x20, "0 0", offset);
+    let load_length = instruction(0x80, "0 0", 0);
+    // Each of these three runs the next instruction only if its condition holds.
+    let if_equal = |value| instruction(0x15, "0 1", value);
+    let if_not_equal = |value| instruction(0x15, "1 0", value);
+    let if_below = |value| instruction(0x35, "1 0", value);
+    let drop = || instruction(0x06, "0 0", 2);
+    let pass = || instruction(0x06, "0 0", -1);
+
+    let encrypted = items(networks).filter(|network| is_encrypted(network));
+    let ids =
+        encrypted.flat_map(|network| string(&NetworkView(network).options()[VXLAN_IDS]).split(','));
+    let ids: BTreeSet<i32> = ids.filter_map(|id| id.parse().ok()).collect();
+    ids.first()?;
+    let mut program = vec![load_byte(IP + 9), if_not_equal(UDP), pass()];
+    // Reading beyond a packet's end would hide it from the host's other filters.
+    program.extend([load_length, if_below(64), pass()]);
+    program.extend([
+        load_word(VXLAN),
+        if_not_equal(HAS_ID),
+        pass(),
+        load_word(VXLAN + 4),
+    ]);
+    program.extend(ids.iter().flat_map(|id| [if_equal(id << 8), drop()]));
+    program.push(pass());
+    Some(format!("{},{}", program.len(), program.join(",")))
 }
 
 /// The hosts' MTU that a network, as Docker lists it, was created for.

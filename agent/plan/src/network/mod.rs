@@ -1,6 +1,8 @@
 //! Protects the traffic between nodes: the members-only firewall, and the encryption and the checks of
 //! overlay networks.
 
+pub mod dead_tasks;
+pub mod docker_rules;
 pub mod encryption;
 pub mod esp;
 pub mod firewall;

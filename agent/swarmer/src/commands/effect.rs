@@ -83,7 +83,7 @@ mod tests {
         config schema,snapshot save,snapshot save-swarm,snapshot inspect,ca show,trust,log-level,swarm encryption,console,version,support,\
         init,join,uninstall,logs,port-forward,restore,alert ls,alert test,backup ls,backup verify,backup key,backup retention,env ls,env export,env history,env get,completions,engine-starting,engine-stopping,task-starting,agent-whole,replication,\
         host inspect,host listen,host probe,host esp,host apply,host undo,host resolv-conf,host registry-hosts,\
-        floating-ip,host address-in-use,host site-problems,host site,host change-site,host overlay,host check,host backup,host restore,host restored";
+        floating-ip,host address-in-use,host site-problems,host site,host change-site,host dead-tasks,host overlay,host check,host backup,host restore,host restored";
 
     fn runnable(command: &clap::Command, path: &str, found: &mut Vec<String>) {
         for below in command.get_subcommands() {

@@ -35,8 +35,11 @@ pub(super) const OTHER_UNITS: [&str; 5] = [
 ];
 
 /// The agent's unit starts these.
-pub(super) const SITE_UNITS: [&str; 2] =
-    ["swarmer-floating-ip.service", "swarmer-site-change.path"];
+pub(super) const WANTED_UNITS: [&str; 3] = [
+    "swarmer-dead-tasks.path",
+    "swarmer-floating-ip.service",
+    "swarmer-site-change.path",
+];
 
 pub(super) fn facts(runtime: &Runtime) -> Result<Facts, Failure> {
     let record = Record::load()?;

@@ -5,6 +5,7 @@ mod apply;
 mod apt;
 mod check;
 mod cloud_init;
+mod dead_tasks;
 mod docker;
 mod files;
 mod inspect;
@@ -58,6 +59,8 @@ pub(crate) enum HostCommand {
     Site,
     /// Change to the site settings that the agent has received
     ChangeSite,
+    /// Take the tasks of dead nodes out of Docker's load balancers
+    DeadTasks,
     /// Create an overlay network for the checks, and remove it afterwards
     Overlay,
     /// Check the registry, DNS and the overlay network with a container
@@ -92,6 +95,10 @@ pub(crate) fn run(command: &HostCommand) -> Result<(), Failure> {
         }
         HostCommand::Site => site::at_boot(&runtime()?),
         HostCommand::ChangeSite => site_change::run(&runtime()?),
+        HostCommand::DeadTasks => {
+            dead_tasks::run();
+            Ok(())
+        }
         HostCommand::Overlay => check::hold_network(&input()?, &runtime()?),
         HostCommand::Check => check::run(&input()?, &runtime()?),
         HostCommand::Backup => task::block_on(&runtime()?, restore::describe(input()?)),

@@ -11,12 +11,14 @@ use swarmer_cli::hosts::protocol::Undo;
 use swarmer_core::config::Config;
 use swarmer_node::firewall::isolation;
 use swarmer_node::restore::Installed;
+use swarmer_plan::network::docker_rules::CANARY;
+use swarmer_plan::network::encryption::FILTER;
 use swarmer_plan::network::firewall::ALL_TABLES;
 use swarmer_plan::spec::site_ca;
 use swarmer_runtime::task::{self, Chain};
 use tokio::runtime::Runtime;
 
-use super::inspect::{AGENT_UNIT, DATA_DIR, OTHER_UNITS, SITE_UNITS};
+use super::inspect::{AGENT_UNIT, DATA_DIR, OTHER_UNITS, WANTED_UNITS};
 use super::record::{self, Record};
 use super::{apt, docker, files, program, report, resolver, site, ufw};
 
@@ -136,7 +138,7 @@ fn restart_and_losses_text(containers: &[Container]) -> String {
 }
 
 fn remove_agent(runtime: &Runtime, record: &Record) -> Result<(), Failure> {
-    for unit in SITE_UNITS
+    for unit in WANTED_UNITS
         .into_iter()
         .chain(OTHER_UNITS)
         .chain([AGENT_UNIT])
@@ -171,6 +173,15 @@ fn remove_agent(runtime: &Runtime, record: &Record) -> Result<(), Failure> {
             // Most hosts do not have these tables.
             program::run("nft", &["delete", "table", "inet", table]);
         }
+    }
+    for table in ["filter", "mangle", "nat", "raw"] {
+        for action in ["--flush", "--delete-chain"] {
+            program::run("iptables", &["--wait", "--table", table, action, CANARY]);
+        }
+    }
+    for interface in if_addrs::get_if_addrs().unwrap_or_default() {
+        let words = ["filter", "delete", "dev", &interface.name].into_iter();
+        program::run("tc", &Vec::from_iter(words.chain(FILTER.split(' '))));
     }
     Installed::finish(&data_dir).map_err(crate::restore::interrupted)?;
     files::remove(data_dir.join(isolation::FILE))?;
