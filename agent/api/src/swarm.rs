@@ -3,6 +3,7 @@
 use serde::{Deserialize, Serialize};
 use swarmer_core::model::UnixMillis;
 use swarmer_plan::health::service_health::{Health, Mode};
+use swarmer_plan::health::serving::UrlHealth;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
@@ -99,6 +100,9 @@ pub struct ServiceOverview {
     pub mode: Mode,
     /// Where the reverse proxy serves the service.
     pub urls: Vec<String>,
+    /// One for each of `urls`. Version 0.8.0 sends none.
+    #[serde(default)]
+    pub url_health: Vec<UrlHealth>,
     /// The nodes of the available tasks.
     pub nodes: Vec<String>,
     /// The running tasks. Unlike `running`, this excludes tasks that are stopping or on unreachable nodes.
@@ -108,6 +112,12 @@ pub struct ServiceOverview {
     pub health: Health,
     /// Why the service is starting, failing or stopped, or when a scheduled job runs next.
     pub reason: Option<String>,
+    /// For how long the service has been failing, in milliseconds, if that is recorded.
+    #[serde(default)]
+    pub since: Option<u64>,
+    /// The service is a scheduled job that is stopped because its schedule is paused.
+    #[serde(default, rename = "paused")]
+    pub is_paused: bool,
     /// The cron expression of a scheduled job.
     pub schedule: Option<String>,
     pub ports: Vec<PublishedPort>,

@@ -82,7 +82,7 @@ async fn ask_all(
 
 /// `None`: no leader has said its part of any.
 fn newest(found: Vec<ClusterStatus>) -> Option<ClusterStatus> {
-    let led = found.into_iter().filter(has_leader);
+    let led = found.into_iter().filter(ClusterStatus::has_leader);
     let led = led.filter(|status| !status.is_outdated());
     led.max_by_key(|status| (status.term, status.applied))
 }
@@ -142,11 +142,6 @@ pub(crate) fn unconfirmed(status: &ClusterStatus, waited: Duration) -> Option<St
             names.join(", ")
         )),
     }
-}
-
-/// Whether a leader answered for its part.
-pub(crate) fn has_leader(status: &ClusterStatus) -> bool {
-    status.leader.is_some() && status.problem.is_none()
 }
 
 #[cfg(test)]

@@ -21,7 +21,7 @@ use super::proof::{Manager, Proof};
 use super::shell::Shell;
 use super::ssh::SshOptions;
 use super::{operator, report, wait};
-use crate::client::cluster_status::{self, has_leader};
+use crate::client::cluster_status;
 use crate::client::connect::{self, Connect};
 use crate::client::engines::{self, Engines};
 use crate::client::login;
@@ -200,7 +200,7 @@ async fn prepare(
     token: &Token,
 ) -> Result<Option<(Plan, ClusterStatus, Encryption)>, Failure> {
     let (_, status) = cluster_status::fetch_from(client).await?;
-    if !has_leader(&status) {
+    if !status.has_leader() {
         return Err(Failure::new(
             "the cluster has no leader, so no node can join it",
             "Run `swarmer status` to see why.",

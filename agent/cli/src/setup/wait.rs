@@ -8,7 +8,6 @@ use swarmer_runtime::task::clock;
 
 use super::host::Host;
 use super::plan::Plan;
-use crate::client::cluster_status::has_leader;
 use crate::failure::Failure;
 use crate::terminal::{output, table};
 
@@ -114,7 +113,7 @@ fn pending_rejoin(status: &ClusterStatus) -> Option<Finding> {
 }
 
 fn not_joined(plan: &Plan, status: &ClusterStatus) -> Option<String> {
-    if status.cluster.is_none() || !has_leader(status) {
+    if status.cluster.is_none() || !status.has_leader() {
         let cause = status.waiting.as_ref().or(status.problem.as_ref());
         return Some(
             cause

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use swarmer_core::model::duration::{age, ago};
 use swarmer_core::model::{
-    CheckStatus, ClusterStatus, Finding, Lenient, MemberStatus, MemberSummary, Severity, UnixMillis,
+    ClusterStatus, Condition, Finding, Lenient, MemberStatus, MemberSummary, Severity, UnixMillis,
 };
 use swarmer_plan::{facts, health};
 use swarmer_runtime::task::clock;
@@ -177,7 +177,7 @@ fn table(status: &ClusterStatus) -> Table {
     .with_style(|column, cell| match (column, cell.split(' ').next()) {
         (3, Some("healthy")) => GOOD,
         (3, Some("warning" | "starting" | "leaving")) => WARNING,
-        (3, Some("failing" | UNREACHABLE)) | (6, Some("EXPIRED")) => BAD,
+        (3, Some("failing" | "unreachable")) | (6, Some("EXPIRED")) => BAD,
         _ => PLAIN,
     });
     let now = clock::unix_millis().as_secs();
@@ -185,18 +185,12 @@ fn table(status: &ClusterStatus) -> Table {
         // The last report of a dead node is outdated.
         let is_alive = member.status == MemberStatus::Alive;
         let swarm = is_alive.then(|| member.reported(facts::SWARM));
-        let state = match state(status, member) {
-            UNREACHABLE => format!(
-                "{UNREACHABLE} for {}",
-                age(Duration::from_millis(member.since))
-            ),
-            state => state.to_owned(),
-        };
+
         table.row([
             member.name.clone(),
             member.raft_role(),
             member.address.clone(),
-            state,
+            state_with_age(status, member),
             member
                 .lease_age
                 .map(Duration::from_millis)
@@ -219,29 +213,24 @@ fn version(member: &MemberSummary) -> String {
     format!("{} (image of {date})", member.version)
 }
 
-const UNREACHABLE: &str = "unreachable";
+/// The member's state in one word. For a server of version 0.8.0, which sends none, the same rule is applied here.
+pub fn state(status: &ClusterStatus, member: &MemberSummary) -> Lenient<Condition> {
+    let decide = || Lenient::Known(health::node_condition(status, member));
+    member.condition.clone().unwrap_or_else(decide)
+}
 
-/// The member's state in one word.
-pub fn state(status: &ClusterStatus, member: &MemberSummary) -> &'static str {
-    let worst = status
-        .findings
-        .iter()
-        .find(|finding| finding.subject.is_named(&member.name));
-    match worst.map(|worst| worst.severity) {
-        _ if member.is_unreachable() => UNREACHABLE,
-        _ if member.status == MemberStatus::Leaving => "leaving",
-        Some(Severity::Fails) if member.health != Some(Lenient::Known(CheckStatus::Passing)) => {
-            "starting"
-        }
-        Some(Severity::Fails) => "failing",
-        Some(Severity::Warns) => "warning",
-        None => "healthy",
+fn state_with_age(status: &ClusterStatus, member: &MemberSummary) -> String {
+    let state = state(status, member);
+    if state == Condition::Unreachable {
+        format!("{state} for {}", age(Duration::from_millis(member.since)))
+    } else {
+        state.to_string()
     }
 }
 
-/// The members as this node last knew them, and which of them can be reached from here.
+/// The members as the answering node sees them, and which of them can be reached from here.
 fn without_leader(text: &mut String, status: &ClusterStatus, answering: &[bool]) {
-    let mut table = Table::new(&["NODE", "ROLE", "ADDRESS", "LAST KNOWN", "REACHABLE"]);
+    let mut table = Table::new(&["NODE", "ROLE", "ADDRESS", "STATE", "REACHABLE"]);
     let mut servers = 0;
     let mut unreachable = Vec::new();
     for (member, answers) in status.members.iter().zip(answering) {
@@ -255,7 +244,7 @@ fn without_leader(text: &mut String, status: &ClusterStatus, answering: &[bool])
             member.name.clone(),
             member.role.to_string(),
             format!("{}:{}", member.address, member.ports.rpc),
-            state(status, member).to_owned(),
+            state_with_age(status, member),
             if *answers { "yes" } else { "NO" }.to_owned(),
         ]);
     }

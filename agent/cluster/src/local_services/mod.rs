@@ -30,7 +30,7 @@ const VERSION: JsonVersion = JsonVersion::FIRST;
 /// Consul's `check_update_interval`. A random delay of up to that whole interval is added.
 const OUTPUT_DELAY: Duration = Duration::from_secs(150);
 /// Replaces [`OUTPUT_DELAY`] while the check fails, because somebody may be looking for the reason.
-const FAILING_OUTPUT_DELAY: Duration = Duration::from_secs(10);
+const FAILING_OUTPUT_DELAY: Duration = Duration::from_secs(2);
 
 #[derive(Debug, thiserror::Error)]
 pub enum SyncError {

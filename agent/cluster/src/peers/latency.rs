@@ -34,14 +34,22 @@ pub struct LatencyProbe {
 impl LatencyProbe {
     pub async fn run(mut self, shutdown: Shutdown) {
         let round = async move || {
-            let measurement = self.measure().await;
+            let begun = clock::unix_millis();
+            let (measurement, silent) = self.measure().await;
             let slow_servers = measurement.slow_servers(clock::multiplier());
             if self.raft.is_some() {
                 self.report.set(facts::SLOW_SERVERS, slow_servers.clone());
             }
             let log = self.raft.as_ref().map(|raft| raft.log().stats());
             let others = measurement.servers.into_iter();
-            *self.store.latencies.lock() = Latencies {
+            let mut latencies = self.store.latencies.lock();
+            let unanswered = silent.into_iter().map(|name| {
+                let earlier = latencies.unanswered.get(&name).copied();
+                (name, earlier.or(latencies.measured).unwrap_or(begun))
+            });
+            *latencies = Latencies {
+                unanswered: unanswered.collect(),
+                measured: Some(begun),
                 round_trips: others
                     .filter(|(name, _)| *name != measurement.node)
                     .map(|(name, server)| (name, server.round_trip.latest))
@@ -75,7 +83,8 @@ impl LatencyProbe {
         }
     }
 
-    async fn measure(&mut self) -> Measurement {
+    /// Also returns the names of the servers that do not answer.
+    async fn measure(&mut self) -> (Measurement, Vec<String>) {
         let state = self.store.state();
         let voters = self.raft.as_ref().map(|raft| raft.view().voters);
         let is_needed = self.raft.is_some() || self.store.contact().leader.is_none();
@@ -88,8 +97,10 @@ impl LatencyProbe {
         let answers = join_all(probes).await;
         let mut earlier = std::mem::take(&mut self.round_trips);
         let mut answering = BTreeMap::new();
+        let mut silent = Vec::new();
         for (server, answer) in servers.iter().zip(answers) {
             let Some((sample, fsync)) = answer else {
+                silent.push(server.name.to_string());
                 continue;
             };
             let mut samples = earlier.remove(&server.id).unwrap_or_default();
@@ -98,11 +109,12 @@ impl LatencyProbe {
             self.round_trips.insert(server.id, samples);
             answering.insert(server.name.to_string(), ServerLatency { round_trip, fsync });
         }
-        Measurement {
+        let measurement = Measurement {
             node: state.name_of(self.node),
             has_quorum: answering.len() * 2 > voters.map_or(servers.len(), |ids| ids.len()),
             has_leader: self.store.contact().leader.is_some(),
             servers: answering,
-        }
+        };
+        (measurement, silent)
     }
 }

@@ -31,7 +31,9 @@ pub use leader::{
 pub use rollbacks::Rollbacks;
 pub use watch::{Watch, Watches};
 
-use swarmer_core::model::{NewEvent, NodeId, Op, Reply, Requester, SlowServers, Topic, TxnOp};
+use swarmer_core::model::{
+    NewEvent, NodeId, Op, Reply, Requester, SlowServers, Topic, TxnOp, UnixMillis,
+};
 use swarmer_core::state::epoch::{Epoch, Recovery};
 use swarmer_core::state::{Record, RecordError, State};
 
@@ -57,6 +59,10 @@ pub struct Store {
 pub struct Latencies {
     /// The round-trip time to each other server that answers, by name.
     pub round_trips: BTreeMap<String, Duration>,
+    /// When each server that does not answer last did, by name.
+    pub unanswered: BTreeMap<String, UnixMillis>,
+    /// When the measurement began.
+    pub measured: Option<UnixMillis>,
     /// On a server: the number of the Raft log's fsyncs, and their total duration.
     pub fsyncs: Option<(u64, Duration)>,
     pub slow_servers: Option<SlowServers>,

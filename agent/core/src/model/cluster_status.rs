@@ -11,7 +11,7 @@ use super::amounts::Amounts;
 use super::finding::Finding;
 use super::id::NodeId;
 use super::member::{MemberStatus, Ports, Role};
-use super::{CheckStatus, Fact, Lenient};
+use super::{CheckStatus, Condition, Fact, Lenient};
 use crate::model::UnixMillis;
 
 /// The cluster as one node and the leader see it. Ages are in milliseconds.
@@ -38,6 +38,9 @@ pub struct ClusterStatus {
     /// Services with instances that fail, by name.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub failing: Vec<FailingService>,
+    /// When the recorded failure of each service began, if it has not ended.
+    #[serde(skip)]
+    pub failing_since: BTreeMap<String, UnixMillis>,
     pub swarm: SwarmSummary,
     /// The storage that clients use. `limits` has the maximum.
     pub stored: Amounts,
@@ -106,6 +109,11 @@ pub struct ServerRollback {
 }
 
 impl ClusterStatus {
+    /// Whether a leader has answered for its part.
+    pub fn has_leader(&self) -> bool {
+        self.leader.is_some() && self.problem.is_none()
+    }
+
     pub fn servers(&self) -> impl Iterator<Item = &MemberSummary> + Clone {
         self.members.iter().filter(|member| member.is_server())
     }
@@ -200,6 +208,12 @@ pub struct MemberSummary {
     pub version: String,
     pub leader: bool,
     pub voter: bool,
+    /// The member's health. Unlike `status`, it is never outdated. Version 0.8.0 does not send it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub condition: Option<Lenient<Condition>>,
+    /// For a server that does not answer the answering node: the time since it last did.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub unanswered: Option<u64>,
     /// The status of its `serfHealth` check.
     pub health: Option<Lenient<CheckStatus>>,
     /// The time since the member's lease was last renewed.
@@ -208,7 +222,7 @@ pub struct MemberSummary {
     pub proving: Option<u64>,
     /// The member's agent has stopped and announced a restart. The member keeps its lease for 10 s.
     pub restarting: bool,
-    /// The time since the member's status last changed. For a failed member, the time since it became unreachable.
+    /// The time since the member's status last changed. For an unreachable member, the length of its outage.
     pub since: u64,
     pub services: usize,
     /// The facts that the node reports about itself, such as its Swarm role, its images and its certificate's expiry.

@@ -134,6 +134,9 @@ pub struct EventSummary {
     /// For the beginning of an outage: when it has ended.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ended: Option<UnixMillis>,
+    /// Whether the event begins an outage that has not ended.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub ongoing: bool,
     /// The index of the beginning of the outage to which this event belongs.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub part_of: Option<u64>,
@@ -150,6 +153,13 @@ pub struct EventSummary {
     pub by: String,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cause: Option<u64>,
+}
+
+impl EventSummary {
+    /// Whether the event, or any part of the outage that it begins, is at or after `time`.
+    pub fn reaches(&self, time: UnixMillis) -> bool {
+        self.ongoing || self.ended.unwrap_or(self.time) >= time
+    }
 }
 
 impl Subject {
@@ -186,6 +196,7 @@ impl Event {
             time: self.happened(),
             code: self.code().to_owned(),
             ended: None,
+            ongoing: false,
             part_of: None,
             kind: kind.to_owned(),
             what: self.change.what(&subject),

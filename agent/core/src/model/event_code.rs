@@ -6,6 +6,9 @@
 use super::event::{Change, Event, NewEvent};
 use crate::model::UnixMillis;
 
+/// A server stopped or resumed answering while there was no leader that could have recorded that.
+pub const CONTACT_LOST: &str = "contact_lost";
+pub const CONTACT_REGAINED: &str = "contact_regained";
 pub const FAILURE_BEGAN: &str = "failure_began";
 pub const FAILURE_ENDED: &str = "failure_ended";
 pub const FLOATING_IP_MOVED: &str = "floating_ip_moved";

@@ -14,6 +14,7 @@ pub mod cluster_status;
 mod code;
 mod codec;
 mod command;
+mod condition;
 mod event;
 pub mod event_code;
 mod fact;
@@ -52,6 +53,7 @@ pub use command::{
     Command, Genesis, InternalChange, KvOp, LeaseEvent, Op, Operator, Refusal, Reply, RequestId,
     Requester, Saved,
 };
+pub use condition::Condition;
 pub use event::{Author, Change, Event, EventSummary, NewEvent, RemovalReason, Subject};
 pub use fact::Fact;
 pub use finding::{Finding, Severity};

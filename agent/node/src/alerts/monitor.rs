@@ -45,7 +45,9 @@ impl Monitor {
     /// The services that `swarmer ps` shows with a reason. There are none if the engine does not answer.
     async fn task_failures(&self) -> Vec<TaskFailure> {
         let nodes = cluster_nodes(&self.context.store.state());
-        let services = self.engine.service_overviews(&nodes, &[]);
+        // Only the tasks count here, because the other problems have findings of their own.
+        let no_findings = ClusterStatus::default();
+        let services = self.engine.service_overviews(&nodes, &no_findings);
         let Ok(Ok(services)) = tokio::time::timeout(ENGINE_TIMEOUT, services).await else {
             return Vec::new();
         };

@@ -1,10 +1,11 @@
 //! The loop that records the beginning and the end of failures, as `plan::alerts::timeline` decides.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use swarmer_cluster::store::StoreError;
-use swarmer_core::model::{JsonVersion, Op, UnixMillis};
+use swarmer_cluster::store::{Contact, StoreError};
+use swarmer_core::model::{JsonVersion, MemberStatus, Op, UnixMillis};
 use swarmer_plan::alerts::timeline::{
     LEADERLESS_WAIT, Leaderless, TIMELINE, Timeline, deployed_services, unrecorded,
 };
@@ -61,34 +62,55 @@ impl Recorder {
     }
 
     /// Notes when a time without a leader begins and ends.
-    fn follow_leader(&mut self, has_leader: bool) {
+    fn follow_leader(&mut self, contact: &Contact) {
         let now = clock::unix_millis();
-        let before = self.leaderless;
-        if has_leader {
+        let before = self.leaderless.clone();
+        if contact.leader.is_some() {
             self.leaderless_since = None;
             if let Some(time) = &mut self.leaderless {
                 time.ended.get_or_insert(now);
             }
         } else {
-            let began = *self.leaderless_since.get_or_insert(now);
-            if now - began >= clock::scaled(LEADERLESS_WAIT) {
-                let time = self.leaderless.get_or_insert(Leaderless {
-                    began,
+            let noticed = *self.leaderless_since.get_or_insert(now);
+            if now - noticed >= clock::scaled(LEADERLESS_WAIT) {
+                let time = self.leaderless.get_or_insert_with(|| Leaderless {
+                    began: if contact.age == Duration::MAX {
+                        noticed
+                    } else {
+                        now - contact.age
+                    },
                     ended: None,
                     losses: 1,
+                    absent: BTreeMap::new(),
                 });
                 time.losses += u32::from(time.ended.take().is_some());
             }
         }
-        if let Some(time) = self.leaderless.filter(|_| self.leaderless != before)
-            && let Err(error) = self.disk.write_versioned(FILE, JsonVersion::FIRST, &time)
+        let latencies = self.context.store.latencies.lock().clone();
+
+        if let (Some(time), Some(measured)) = (&mut self.leaderless, latencies.measured) {
+            let answers = |name: &str| latencies.round_trips.contains_key(name);
+            time.follow_servers(&latencies.unanswered, answers, measured);
+            // A round of probes lasts for seconds while another server is down.
+            let leader = contact
+                .leader
+                .map(|id| self.context.store.state().name_of(id));
+            time.follow_servers(
+                &BTreeMap::new(),
+                |name| leader.as_deref() == Some(name),
+                now,
+            );
+        }
+        if let Some(time) = &self.leaderless
+            && self.leaderless != before
+            && let Err(error) = self.disk.write_versioned(FILE, JsonVersion::FIRST, time)
         {
             tracing::warn!(%error, "cannot store since when this server has had no leader");
         }
     }
 
     async fn record_leaderless(&mut self) -> Result<(), BoxError> {
-        let Some(time) = self.leaderless else {
+        let Some(time) = self.leaderless.clone() else {
             return Ok(());
         };
         let store = &self.context.store;
@@ -97,7 +119,12 @@ impl Recorder {
         let events = state.events().iter().map(Arc::as_ref);
         if !time.was_cut_off(&state.name_of(self.context.node), events) {
             let timeline = state.get(TIMELINE)?;
-            if timeline.postpones(&time, clock::unix_millis()) {
+            let is_alive = |name: &str| {
+                state
+                    .member_named(name)
+                    .is_some_and(|member| member.status == MemberStatus::Alive)
+            };
+            if timeline.postpones(&time, clock::unix_millis()) || !time.is_settled(is_alive) {
                 return Ok(());
             }
             let add = |timeline: &mut Timeline| {
@@ -120,7 +147,7 @@ impl Recorder {
         let mut next = self.current.clone();
         if next.due.is_empty() {
             let status = (self.context.status)().await;
-            if status.leader.is_some() && status.problem.is_none() {
+            if status.has_leader() {
                 next.observe(&status, deployed_services(&store.state()));
             }
             if next.due.is_empty() {
@@ -148,9 +175,9 @@ impl Recorder {
         if store.state().cluster().is_none() {
             return Ok(Next::OnTick);
         }
-        let leader = store.contact().leader;
-        self.follow_leader(leader.is_some());
-        let Some(leader) = leader else {
+        let contact = store.contact();
+        self.follow_leader(&contact);
+        let Some(leader) = contact.leader else {
             return Ok(Next::OnTick);
         };
         self.record_leaderless().await?;

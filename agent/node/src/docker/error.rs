@@ -22,6 +22,8 @@ const ELECTION: [&str; 8] = [
 ];
 /// The start of the errors that an engine returns for a manager's call if it is no manager.
 const NOT_MANAGER: &str = "This node is not a swarm manager";
+/// The act of an error that comes from Swarmer, and not from Docker.
+const OWN_REFUSAL: &str = "deploy";
 
 #[derive(Debug, thiserror::Error)]
 pub enum EngineError {
@@ -124,18 +126,13 @@ impl EngineError {
         }
     }
 
-    /// A request that Swarmer refuses before it reaches Docker.
-    pub(crate) fn refused(act: &'static str, message: impl Into<String>) -> Self {
-        Self::Api {
-            act,
-            status: 400,
-            message: message.into(),
-        }
-    }
-
-    /// Why a stack can't be deployed.
+    /// Why Swarmer itself does not deploy a stack.
     pub(crate) fn of_deploy(message: String) -> Self {
-        Self::refused("stack deploy", message)
+        Self::Api {
+            act: OWN_REFUSAL,
+            status: 400,
+            message,
+        }
     }
 
     /// Turns the status 404 into `None`.
@@ -232,6 +229,8 @@ impl EngineError {
 fn describe_refusal(act: &str, status: u16, message: &str) -> String {
     if message.starts_with(NOT_MANAGER) {
         "this node's Docker Engine is not a Swarm manager yet. A new server becomes one by itself: try again later, or use another server. `swarmer status` shows what the server is waiting for".to_owned()
+    } else if act == OWN_REFUSAL {
+        message.to_owned()
     } else {
         format!(
             "Docker refused `{act}` ({status}): {}",
@@ -247,6 +246,8 @@ pub(super) fn plain_reason(message: &str) -> String {
         .map_or(message, |(_, reason)| reason);
     if reason.contains("mode change is not allowed") {
         "the mode of an existing service cannot be changed: remove the service first".to_owned()
+    } else if reason.contains("name must be valid as a DNS name component") {
+        "a name may have only letters, digits, hyphens and underscores, and must begin and end with a letter or a digit".to_owned()
     } else {
         reason.to_owned()
     }
@@ -298,8 +299,15 @@ mod tests {
     }
 
     #[test]
+    fn swarmers_own_refusal_does_not_blame_docker() {
+        let error = EngineError::of_deploy("the port is taken".to_owned());
+        assert_eq!(error.to_string(), "the port is taken");
+    }
+
+    #[test]
     fn a_redacted_error_omits_dockers_message() {
-        let error = EngineError::refused("service update", "invalid variable PASSWORD=secret");
+        let error =
+            EngineError::of_response("service update", 400, b"invalid variable PASSWORD=secret");
         let wanted = "`service update` was refused with status 400";
         assert_eq!(error.redacted(), wanted);
     }

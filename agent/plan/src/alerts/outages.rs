@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use swarmer_core::model::event_code::{
-    FAILURE_BEGAN, FAILURE_ENDED, HOST_BOOTED, SERVICE_FAILS_EVERYWHERE, SERVICE_FAILS_PARTLY,
-    SERVICE_GONE, SERVICE_PASSES,
+    CONTACT_LOST, CONTACT_REGAINED, FAILURE_BEGAN, FAILURE_ENDED, HOST_BOOTED,
+    SERVICE_FAILS_EVERYWHERE, SERVICE_FAILS_PARTLY, SERVICE_GONE, SERVICE_PASSES,
 };
 use swarmer_core::model::{Change, Event, EventSummary, Subject, UnixMillis};
 
@@ -22,25 +22,35 @@ pub fn in_order(events: &[&Event]) -> Vec<EventSummary> {
             .binary_search_by_key(&index, |event| event.index)
             .ok()
     };
-    // By node: the beginning of its present outage, and its newest restart.
+    // By node: the beginning of its newest outage, and its newest restart.
     let mut outages: BTreeMap<&Subject, usize> = BTreeMap::new();
     let mut restarts: BTreeMap<&Subject, usize> = BTreeMap::new();
-    for (at, event) in events.iter().enumerate() {
+    for at in as_witnessed(events) {
+        let event = events[at];
         let subject = &event.subject;
-        let (beginning, ends) = match event.change {
-            Change::Silent | Change::SessionsEnded(_) | Change::Failed => (
-                Some(*outages.entry(subject).or_insert(at)).filter(|first| *first != at),
-                false,
-            ),
-            Change::Returned { .. } | Change::Removed(_) | Change::Joined { .. } => {
-                (outages.remove(subject), true)
+        let newest = outages.get(subject).copied();
+        let open = newest.filter(|first| all[*first].ongoing);
+        let (beginning, ends) = match (&event.change, event.code()) {
+            (Change::Silent | Change::SessionsEnded(_) | Change::Failed, _) | (_, CONTACT_LOST) => {
+                if open.is_none() {
+                    outages.insert(subject, at);
+                    all[at].ongoing = true;
+                }
+                (open, false)
             }
-            _ if event.code() == FAILURE_ENDED => (event.cause.and_then(position), true),
-            _ => (None, false),
+            // Both the leader and another server may notice one return.
+            (Change::Returned { .. }, _) | (_, CONTACT_REGAINED) => (newest, true),
+            (Change::Removed(_) | Change::Joined { .. }, _) => (open, true),
+            (_, FAILURE_ENDED) => (event.cause.and_then(position), true),
+            (_, code) => {
+                all[at].ongoing = code == FAILURE_BEGAN;
+                (None, false)
+            }
         };
         if let Some(beginning) = beginning {
             all[at].part_of = Some(all[beginning].index);
             all[beginning].ended = ends.then_some(all[at].time);
+            all[beginning].ongoing = !ends;
         }
         if matches!(
             event.change,
@@ -68,6 +78,40 @@ pub fn in_order(events: &[&Event]) -> Vec<EventSummary> {
     all
 }
 
+/// The positions of the events. Those of a time without a leader come where a leader would have recorded them.
+fn as_witnessed(events: &[&Event]) -> Vec<usize> {
+    let mut order = Vec::from_iter(0..events.len());
+    order.sort_by_cached_key(|at| {
+        let happened = events[*at].happened();
+        if [CONTACT_LOST, CONTACT_REGAINED].contains(&events[*at].code()) {
+            (
+                events.partition_point(|other| other.time < happened),
+                happened,
+            )
+        } else {
+            (*at, UnixMillis::MAX)
+        }
+    });
+    order
+}
+
+/// When the failure of each service began, if it has not ended. `events` are in the order of their indexes.
+pub fn failing_since<'e>(events: impl Iterator<Item = &'e Event>) -> BTreeMap<String, UnixMillis> {
+    let mut failing = BTreeMap::new();
+    for event in events {
+        match (&event.subject, event.code()) {
+            (Subject::Service(name), FAILURE_BEGAN) => {
+                failing.entry(name.clone()).or_insert(event.happened());
+            }
+            (Subject::Service(name), FAILURE_ENDED) => {
+                failing.remove(name);
+            }
+            _ => {}
+        }
+    }
+    failing
+}
+
 fn is_service_failure(event: &EventSummary) -> bool {
     event.code == FAILURE_BEGAN && event.kind == "service"
 }
@@ -90,6 +134,7 @@ fn join_failures(all: &mut [EventSummary]) {
         });
         if let Some(first) = first {
             first.ended = first.ended.zip(event.ended).map(|(a, b)| a.max(b));
+            first.ongoing |= std::mem::take(&mut event.ongoing);
             event.part_of = Some(first.index);
             joined.insert(event.index, first.index);
         } else {
@@ -134,6 +179,54 @@ mod tests {
     use swarmer_core::model::{Author, NewEvent};
 
     use super::*;
+
+    #[test]
+    fn an_outage_without_a_leader_begins_at_the_last_contact() {
+        let late = |code, seconds: u64| {
+            let event = NewEvent::new(Subject::Cluster, code, "");
+            let NewEvent { what, seen, .. } =
+                event.with_code(code, Some(UnixMillis(seconds * 1000)));
+            Change::Reported { what, seen }
+        };
+        // The leader is back after 90 s. It finds s2 and s4 unreachable before the time without it is recorded.
+        let stored = [
+            (93, "s2", Change::Silent),
+            (94, "s4", Change::Silent),
+            (95, "s1", late(CONTACT_LOST, 1)),
+            (96, "s1", late(CONTACT_REGAINED, 90)),
+            (97, "s2", late(CONTACT_LOST, 2)),
+            (98, "s4", late(CONTACT_LOST, 3)),
+            (102, "s2", Change::Returned { restarted: true }),
+            (200, "s1", Change::Silent),
+        ];
+        let stored = stored.map(|(index, node, change)| Event {
+            index,
+            time: UnixMillis(index * 1000),
+            subject: Subject::Node(node.to_owned()),
+            change,
+            by: Author::Leader,
+            cause: None,
+        });
+        let mut all = in_order(&stored.each_ref());
+        all.retain(|event| event.part_of.is_none());
+        let outages = all.iter().map(|event| {
+            let ended = event.ended.map(UnixMillis::as_secs);
+            let is_recent = event.reaches(UnixMillis(100_000));
+            (
+                event.subject.as_str(),
+                event.time.as_secs(),
+                ended,
+                is_recent,
+            )
+        });
+        let expected = [
+            ("s1", 1, Some(90), false),
+            ("s2", 2, Some(102), true),
+            ("s4", 3, None, true),
+            ("s1", 200, None, true),
+        ];
+        assert_eq!(Vec::from_iter(outages), expected);
+    }
 
     #[test]
     fn an_outage_is_one_entry_at_the_time_when_it_began() {
@@ -188,6 +281,9 @@ mod tests {
             by: Author::Leader,
             cause,
         });
+        let failing = failing_since(stored[..4].iter());
+        assert_eq!(failing, [("web".to_owned(), UnixMillis(99_000))].into());
+        assert_eq!(failing_since(stored.iter()), [].into());
         let all = in_order(&stored.each_ref());
         let entries = all.iter().filter(|event| event.part_of.is_none());
         let entries = entries.map(|event| {

@@ -3,14 +3,16 @@
 //! The incidents are those of alerts, but in a record of their own: they need no target, and ignore mutes and
 //! upgrades.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
-use swarmer_core::model::event_code::{FAILURE_BEGAN, FAILURE_ENDED};
+use swarmer_core::model::event_code::{
+    CONTACT_LOST, CONTACT_REGAINED, FAILURE_BEGAN, FAILURE_ENDED,
+};
 use swarmer_core::model::{
     Change, ClusterStatus, Event, Finding, FindingCode, FindingSubject, NewEvent, Severity,
-    Subject, UnixMillis, duration,
+    Subject, UnixMillis, duration, list,
 };
 use swarmer_core::state::{Record, State};
 
@@ -50,12 +52,22 @@ pub struct Timeline {
 }
 
 /// A time in which one server had no leader. It keeps this on its disk until it can be recorded.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Leaderless {
+    /// The last contact with a leader.
     pub began: UnixMillis,
     pub ended: Option<UnixMillis>,
     /// How often the leader was lost in this time.
     pub losses: u32,
+    /// The servers that did not answer in this time, by name.
+    #[serde(default)]
+    pub absent: BTreeMap<String, Absence>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Absence {
+    pub last_contact: UnixMillis,
+    pub returned: Option<UnixMillis>,
 }
 
 /// The services that a running deploy changes.
@@ -117,7 +129,8 @@ impl Timeline {
 
     /// Adds the events about a time without a leader, unless another server has done so.
     pub fn add_leaderless(&mut self, time: &Leaderless) {
-        let Some(ended) = time.ended.filter(|_| time.began >= self.leader_returned) else {
+        let is_new = time.began + LEADER_NOTICED >= self.leader_returned;
+        let Some(ended) = time.ended.filter(|_| is_new) else {
             return;
         };
         if time.began >= self.leader_returned + LEADER_SETTLED {
@@ -128,15 +141,65 @@ impl Timeline {
         let lasted = duration::age(ended - time.began);
         let repeats = (time.losses > 1).then(|| format!(". It began {} times", time.losses));
         let evidence = format!("The problem lasted {lasted}{}", repeats.unwrap_or_default());
-        let events = [(BEGAN, time.began, String::new()), (ENDED, ended, evidence)];
+        let absent = Vec::from_iter(time.absent.keys().map(String::as_str));
+        let absent = (!absent.is_empty()).then(|| format!("{} did not answer", list(&absent)));
+        let events = [
+            (BEGAN, time.began, absent.unwrap_or_default()),
+            (ENDED, ended, evidence),
+        ];
         self.due.extend(events.map(|((code, phase), time, seen)| {
             let what = format!("{phase}the cluster has no leader");
             NewEvent::new(Subject::Cluster, what, seen).with_code(code, Some(time))
         }));
+        for (name, absence) in &time.absent {
+            let event = |what, seen| {
+                NewEvent::new(Subject::Node(name.clone()), format!("{name} {what}"), seen)
+            };
+            let lost = event(
+                "is unreachable",
+                "the server did not answer while the cluster had no leader",
+            );
+            self.due
+                .push(lost.with_code(CONTACT_LOST, Some(absence.last_contact)));
+            if absence.returned.is_some() {
+                let back = event("is back", "the server answers again");
+                self.due
+                    .push(back.with_code(CONTACT_REGAINED, absence.returned));
+            }
+        }
     }
 }
 
 impl Leaderless {
+    /// `unanswered` has the last contact with each server that does not answer `now`. A server that has been removed
+    /// is not among them, and does not `answer` either.
+    pub fn follow_servers(
+        &mut self,
+        unanswered: &BTreeMap<String, UnixMillis>,
+        answers: impl Fn(&str) -> bool,
+        now: UnixMillis,
+    ) {
+        for (name, absence) in &mut self.absent {
+            if answers(name) {
+                absence.returned.get_or_insert(now);
+            }
+        }
+        // With a leader, outages have events of their own.
+        for (name, last_contact) in unanswered.iter().filter(|_| self.ended.is_none()) {
+            let absence = self.absent.entry(name.clone()).or_insert(Absence {
+                last_contact: *last_contact,
+                returned: None,
+            });
+            absence.returned = None;
+        }
+    }
+
+    /// Whether every outage has ended, or is known to the leader, which then records its end.
+    pub fn is_settled(&self, is_alive: impl Fn(&str) -> bool) -> bool {
+        let mut absent = self.absent.iter();
+        absent.all(|(name, absence)| absence.returned.is_some() || !is_alive(name))
+    }
+
     /// Whether only this server had no leader: the others had one, which found the server unreachable.
     pub fn was_cut_off<'e>(
         &self,

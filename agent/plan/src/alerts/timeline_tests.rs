@@ -84,6 +84,7 @@ fn a_lost_quorum_is_recorded_once_and_not_for_a_server_that_was_cut_off() {
         began: UnixMillis(START + began),
         ended: Some(UnixMillis(START + began + 60_000)),
         losses: 1,
+        absent: [].into(),
     };
     let mut timeline = Timeline::default();
     timeline.add_leaderless(&time(0));
@@ -105,6 +106,41 @@ fn a_lost_quorum_is_recorded_once_and_not_for_a_server_that_was_cut_off() {
         assert_eq!(time(0).was_cut_off("s2", events.iter()), expected);
         assert!(!time(0).was_cut_off("s1", events.iter()));
     }
+}
+
+#[test]
+fn a_lost_quorum_names_the_servers_that_did_not_answer() {
+    let at = |seconds: u64| UnixMillis(START + seconds * 1000);
+    let silent = |names: &[&str]| {
+        names
+            .iter()
+            .map(|name| ((*name).to_owned(), at(0)))
+            .collect()
+    };
+    let mut time = Leaderless {
+        began: at(0),
+        ended: None,
+        losses: 1,
+        absent: [].into(),
+    };
+    time.follow_servers(&silent(&["s1", "s2"]), |_| false, at(12));
+    time.ended = Some(at(90));
+    time.follow_servers(&silent(&["s2", "s4"]), |name| name == "s1", at(90));
+    assert!(!time.is_settled(|_| true) && time.is_settled(|name| name != "s2"));
+    let mut timeline = Timeline::default();
+    timeline.add_leaderless(&time);
+    assert_eq!(
+        timeline.due[0].details().evidence,
+        "s1 and s2 did not answer"
+    );
+    let events = timeline.due[2..].iter();
+    let events = events.map(|event| (event.what.as_str(), event.details().time));
+    let expected = [
+        ("s1 is unreachable", Some(at(0))),
+        ("s1 is back", Some(at(90))),
+        ("s2 is unreachable", Some(at(0))),
+    ];
+    assert_eq!(Vec::from_iter(events), expected);
 }
 
 #[test]

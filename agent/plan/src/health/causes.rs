@@ -2,14 +2,40 @@
 //!
 //! Consequences stay in the list with their wording and severity, because rolling upgrades wait for them.
 
+use std::time::Duration;
+
 use swarmer_core::model::{ClusterStatus, Finding, MemberSummary};
 
 use super::servers;
 use crate::facts;
+use crate::proxy::PROXY_UNREACHABLE;
 use crate::volumes::pinned;
 
+/// A node counts as unreachable at most this long after the first failure that its death has caused.
+const DEATH_NOTICED: Duration = Duration::from_secs(10);
+
+/// Whether the subject of `symptom` was failing before `node` became unreachable.
+pub(super) fn failed_before(
+    status: &ClusterStatus,
+    symptom: &Finding,
+    node: &MemberSummary,
+) -> bool {
+    let service = symptom.subject.to_string();
+    let recorded = status
+        .failing_since
+        .get(&service)
+        .map(|began| status.time - *began);
+    let lasted = recorded.max(symptom.since.map(Duration::from_millis));
+    let last_report = node.reported(PROXY_UNREACHABLE);
+    lasted > Some(Duration::from_millis(node.since) + DEATH_NOTICED)
+        || last_report
+            .iter()
+            .any(|found| found.service == service && !found.starting)
+}
+
 /// Groups the findings about services that do not work. If a service had a task or its volume on a node
-/// that is unreachable now, that node is the cause. Otherwise the service's worst finding is.
+/// that is unreachable now, and had not failed before, that node is the cause. Otherwise the service's worst
+/// finding is.
 pub(super) fn group_symptoms(status: &ClusterStatus, mut symptoms: Vec<Finding>) -> Vec<Finding> {
     symptoms.sort_by_key(|symptom| symptom.severity);
     let volumes = pinned(status);
@@ -25,7 +51,11 @@ pub(super) fn group_symptoms(status: &ClusterStatus, mut symptoms: Vec<Finding>)
             .members
             .iter()
             .filter(|member| member.is_unreachable());
-        let cause = match dead.find(|node| depends_on(&symptom.subject.to_string(), node)) {
+        let service = symptom.subject.to_string();
+        let explains = |node: &&MemberSummary| {
+            depends_on(&service, node) && !failed_before(status, &symptom, node)
+        };
+        let cause = match dead.find(explains) {
             Some(node) => Some(servers::unreachable(status, node)),
             None => {
                 let mut earlier = grouped.iter();
@@ -152,6 +182,30 @@ mod tests {
         assert_eq!(summary(&status.findings), "w1 is unreachable, and 1 more");
         assert!(status.findings[0].evidence.contains("tasks of api and web"));
         assert_eq!(upgrade_blockers(&status).len(), 4);
+    }
+
+    #[test]
+    fn a_service_that_was_failing_already_is_no_consequence() {
+        let mut status = whole();
+        status.members[3].status = "lapsed".into();
+        status.members[3].since = 20_000;
+        report(&mut status.members[3], facts::SWARM_TASKS, "api,db,web");
+        report(&mut status.members[0], facts::SWARM_LACKS, "api=0/1,db=0/1");
+        troubles(&mut status.members[0], &[no_answer("web")]);
+        let wrong_port = r#"[{"service": "web"}]"#;
+        report(&mut status.members[3], PROXY_UNREACHABLE, wrong_port);
+        status.failing = vec![fails("cache", 0, &["w1"])];
+        for (service, seconds) in [("api", 23), ("cache", 300), ("db", 300)] {
+            let began = status.time - Duration::from_secs(seconds);
+            status.failing_since.insert(service.to_owned(), began);
+        }
+        let expected = [
+            "w1 is unreachable > api has 0 of 1 tasks running",
+            "db has 0 of 1 tasks running",
+            "cache is down: it fails on w1",
+            "web fails to answer requests from the proxy",
+        ];
+        assert_eq!(grouped(&status), expected);
     }
 
     #[test]

@@ -16,6 +16,7 @@ mod lost_volumes;
 mod machine_image;
 mod machines;
 mod node_checks;
+mod nodes;
 mod offsite;
 mod overlay;
 mod packet_loss;
@@ -27,6 +28,7 @@ mod routes;
 mod servers;
 pub mod service_health;
 mod services;
+pub mod serving;
 mod site;
 pub mod slow_servers;
 mod start_guard;
@@ -46,8 +48,8 @@ pub use causes::by_cause;
 pub use exits::{ExitKind, FailedService, SWARM_EXITS};
 pub use keys::deployer_can_write;
 pub use lost_volumes::{Applications, explain_lost_volumes, group_lost_volumes};
+pub use nodes::{date_outages, node_condition};
 pub use offsite::backups_line;
-pub use routes::failing_routes;
 
 /// A node's last renewal can reach the leader this long after the node has died.
 const RENEWAL_IN_TRANSIT: Duration = Duration::from_millis(200);
@@ -77,7 +79,7 @@ pub fn findings(status: &ClusterStatus) -> Vec<Finding> {
     let mut symptoms = swarm::missing_tasks(status);
     symptoms.extend(exits::findings(status, &symptoms));
     symptoms.extend(services::findings(status));
-    symptoms.extend(failing_routes(status));
+    symptoms.extend(routes::failing_routes(status));
     symptoms.extend(proxy::failing_services(status));
     crashes::add_memory_kills(status, &mut symptoms);
     findings.extend(causes::group_symptoms(status, symptoms));

@@ -11,7 +11,7 @@ const MIN_FAILURES: u64 = 5;
 const MIN_SAMPLES: u32 = 3;
 
 /// One finding for each service that has such a route.
-pub fn failing_routes(status: &ClusterStatus) -> Vec<Finding> {
+pub(super) fn failing_routes(status: &ClusterStatus) -> Vec<Finding> {
     let mut sites = TrafficBySite::new();
     for member in status.members.iter().filter(|member| is_alive(member)) {
         for (site, traffic) in member.reported(facts::PROXY_TRAFFIC) {

@@ -47,7 +47,7 @@ pub(super) fn no_leader(status: &ClusterStatus) -> Option<Finding> {
                 .next("Run `journalctl -u swarmer` on the node to see what it is waiting for."),
         );
     }
-    if status.leader.is_some() && status.problem.is_none() {
+    if status.has_leader() {
         return None;
     }
     let needed = status.expect.map_or(1, |expect| expect / 2 + 1);
@@ -64,11 +64,23 @@ pub(super) fn no_leader(status: &ClusterStatus) -> Option<Finding> {
     if let Some(evidence) = slow_servers::explain_no_leader(status) {
         return Some(finding.evidence(evidence).next(slow_servers::ADVICE));
     }
+    let silent = status
+        .servers()
+        .filter(|server| server.unanswered.is_some());
+    let silent = Vec::from_iter(silent.map(|server| server.name.as_str()));
+    let start = if silent.is_empty() {
+        "Start the servers that are down, or restore the network between them.".to_owned()
+    } else {
+        format!(
+            "Start {}, or restore the network between the servers.",
+            list(&silent)
+        )
+    };
     Some(
         finding
             .evidence(status.problem.clone().unwrap_or_default())
             .steps([
-                format!("Start the servers that are down, or restore the network between them. Electing a leader needs a quorum of {needed}."),
+                format!("{start} Electing a leader needs a quorum of {needed}."),
                 "As a last resort, if most servers are lost for good, run `swarmer recover` as root on a surviving server. Do not empty its data directory.".to_owned(),
             ]),
     )

@@ -92,8 +92,8 @@ pub struct Service {
     pub is_never_restarted: bool,
     /// The service has ports, a health check or a host name, so an exit with status 0 is no completion.
     pub is_server: bool,
-    /// The problem of a finding about the requests for this service, without its subject.
-    pub failing_requests: Option<String>,
+    /// Why the service fails although its tasks run, as [`super::serving::Serving::problem`] returns it.
+    pub serving_problem: Option<String>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -214,7 +214,7 @@ impl Service {
 
     pub fn verdict(&self, now: UnixMillis) -> Verdict {
         let is_new = |task: &Task| task.is_available() && now - task.since < REQUESTS_GRACE;
-        let (health, reason) = match (self.decide(now), &self.failing_requests) {
+        let (health, reason) = match (self.decide(now), &self.serving_problem) {
             ((Health::Healthy, _), Some(problem)) if self.tasks.iter().any(is_new) => (
                 Health::Starting,
                 Some(format!(

@@ -4,7 +4,7 @@ use swarmer_core::model::{
     ClusterStatus, FailingInstance, FailingService, Finding, FindingCode, UnixMillis, list,
 };
 
-use super::servers;
+use super::{causes, servers};
 use crate::services::failures::{Begun, SERVICES_FAIL};
 
 pub(super) fn findings(status: &ClusterStatus) -> Vec<Finding> {
@@ -24,6 +24,9 @@ pub(super) fn findings(status: &ClusterStatus) -> Vec<Finding> {
                 .map(|node| node.filter(|node| node.is_unreachable()))
                 .collect();
             match lost.as_deref() {
+                Some([node, ..]) if causes::failed_before(status, &finding, node) => {
+                    finding.set_apart(true)
+                }
                 Some([node, ..]) => finding
                     .caused_by(&servers::unreachable(status, node))
                     .set_apart(true),

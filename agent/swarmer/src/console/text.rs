@@ -114,7 +114,7 @@ fn members(text: &mut String, status: &ClusterStatus) {
             member.name.clone(),
             member.raft_role(),
             member.address.clone(),
-            state(status, member).to_owned(),
+            state(status, member).to_string(),
         ]);
     }
     for line in table.render().lines() {

@@ -3,10 +3,14 @@
 mod zone;
 
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use clap::{ArgAction::SetTrue, Args, Subcommand};
 use ipnet::IpNet;
 use serde_json::{Value, json};
+use swarmer_api::swarm::ServiceOverview;
+use swarmer_core::model::Condition;
+use swarmer_plan::health::serving::UrlHealth;
 use swarmer_plan::proxy::{SettingChange, is_public};
 use swarmer_plan::spec::address::network;
 use swarmer_runtime::http_client::{AgentClient, escape_path};
@@ -20,6 +24,7 @@ use crate::terminal::output;
 use crate::terminal::table::Table;
 
 const UI: &str = "/v1/swarmer/entry-ui";
+const HEALTH_WITHIN: Duration = Duration::from_secs(5);
 
 #[derive(Args)]
 #[command(args_conflicts_with_subcommands = true)]
@@ -159,8 +164,23 @@ pub(crate) async fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<
     if connect.json() {
         output::json(&found)
     } else {
-        output::raw(text(&found).as_bytes())
+        output::raw(text(&found, &url_health(&operator, &found).await).as_bytes())
     }
+}
+
+/// The server's verdict on each URL. There is none while the Swarm does not answer.
+async fn url_health(operator: &AgentClient, proxy: &Value) -> Vec<UrlHealth> {
+    if proxy["Sites"][0].is_null() {
+        return Vec::new();
+    }
+    let listed = connect::read::<Vec<ServiceOverview>>(operator, "/v1/swarmer/swarm/services/");
+    let Ok(Ok(services)) = tokio::time::timeout(HEALTH_WITHIN, listed).await else {
+        return Vec::new();
+    };
+    services
+        .into_iter()
+        .flat_map(|service| service.url_health)
+        .collect()
 }
 
 /// Asks before valid public certificates go out of service. A script gets a note instead, and loses nothing,
@@ -198,7 +218,7 @@ fn words(list: &Value) -> String {
     words.join(" ")
 }
 
-fn text(found: &Value) -> String {
+fn text(found: &Value, urls: &[UrlHealth]) -> String {
     let Some(ca) = found["Setting"]["ca"].as_str() else {
         return "The proxy is disabled. Enable it with `swarmer proxy on --ca letsencrypt`.\n"
             .to_owned();
@@ -230,11 +250,17 @@ fn text(found: &Value) -> String {
     }
     let mut table = Table::new(&["SERVICE", "HOSTS", "STATE", "SETTINGS"]);
     for site in &sites {
+        let places = words(&site["Places"]);
+        let own = places.split(' ').filter_map(|place| {
+            urls.iter()
+                .find(|health| health.url.strip_prefix("https://") == Some(place))
+        });
+        let worst = own.min_by_key(|health| health.condition == Condition::Healthy);
         let state = match (site["Closed"] == true, site["Stopped"] == true) {
-            (true, _) => "blocked",
-            _ if only => "served by Traefik",
-            (_, true) => "no replicas",
-            _ => "active",
+            (true, _) => "blocked".to_owned(),
+            _ if only => "served by Traefik".to_owned(),
+            (_, true) => "no replicas".to_owned(),
+            _ => worst.map_or("unknown".to_owned(), |health| health.condition.to_string()),
         };
         let service = site["Service"].as_str().unwrap_or_default().to_owned();
         let settings = site["Settings"].as_array().into_iter().flatten();
@@ -244,7 +270,7 @@ fn text(found: &Value) -> String {
         } else {
             settings.join(", ")
         };
-        table.row([service, words(&site["Places"]), state.to_owned(), settings]);
+        table.row([service, places, state, settings]);
     }
     text += &format!("\n{}", table.render());
     let certificates = certificate::table("CERTIFICATE", &list("Certificates"));

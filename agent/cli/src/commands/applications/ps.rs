@@ -1,7 +1,8 @@
 //! `swarmer ps`: the Swarm's services with their health, and the tasks of one service.
 
 use std::collections::BTreeSet;
-use std::fmt::Write as _;
+use std::fmt::{Display, Write as _};
+use std::time::Duration;
 
 use clap::Args;
 use serde::Serialize;
@@ -156,8 +157,22 @@ fn render(listed: &[Listed], now: UnixMillis) -> String {
             short_list(&ports, ","),
         ]);
         if let Some(reason) = &service.reason {
-            let line = format!("{name} is {}: {reason}", health(service));
-            let _ = writeln!(reasons, "{}", clean(&line));
+            explain(&mut reasons, name, &health(service), service.since, reason);
+        }
+        for url in &service.url_health {
+            if let Some(reason) = url
+                .reason
+                .as_ref()
+                .filter(|reason| service.reason.as_ref() != Some(reason))
+            {
+                explain(
+                    &mut reasons,
+                    &format!("the state of {}", url.url),
+                    &url.condition,
+                    url.since,
+                    reason,
+                );
+            }
         }
     }
     let tasks = listed.iter().filter_map(|service| service.tasks.as_deref());
@@ -166,6 +181,23 @@ fn render(listed: &[Listed], now: UnixMillis) -> String {
     parts.extend(tasks.map(|tasks| task_table(tasks, now).render()));
     parts.retain(|part| !part.is_empty());
     parts.join("\n")
+}
+
+/// Adds a line such as `shop_web is failing: REASON (for 5 min)`.
+fn explain(
+    text: &mut String,
+    subject: &str,
+    health: &dyn Display,
+    since: Option<u64>,
+    reason: &str,
+) {
+    let since =
+        since.map_or_default(|since| format!(" (for {})", age(Duration::from_millis(since))));
+    let _ = writeln!(
+        text,
+        "{}",
+        clean(&format!("{subject} is {health}: {reason}{since}"))
+    );
 }
 
 /// `*:80->8080/tcp` in the routing mesh, as in `docker service ls`, and `host:80->8080/tcp` in host mode.
@@ -192,6 +224,7 @@ fn health(service: &ServiceOverview) -> &'static str {
         Health::Starting => "starting",
         Health::Failing => "failing",
         Health::Completed => "completed",
+        Health::Stopped if service.is_paused => "paused",
         Health::Stopped => "stopped",
         Health::Scheduled => "scheduled",
     }

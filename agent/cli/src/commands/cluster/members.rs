@@ -81,7 +81,7 @@ async fn list(connect: &Connect<'_>) -> Result<(), Failure> {
             member.name.clone(),
             member.raft_role(),
             format!("{}:{}", member.address, member.ports.rpc),
-            status_text::state(&status, member).to_owned(),
+            status_text::state(&status, member).to_string(),
             age(Duration::from_millis(member.since)),
             member.services.to_string(),
             member.version.clone(),

@@ -8,7 +8,7 @@ use swarmer_core::model::{ClusterStatus, Finding, Severity};
 use swarmer_plan::health;
 use swarmer_runtime::task::clock;
 
-use crate::client::cluster_status::{self, has_leader};
+use crate::client::cluster_status;
 use crate::client::connect::Connect;
 use crate::client::poll::{self, Poll};
 use crate::failure::Failure;
@@ -71,7 +71,7 @@ async fn fetch(arguments: &Arguments, connect: &Connect<'_>) -> Result<ClusterSt
     let (_, mut status) = cluster_status::fetch(connect).await?;
     let missing = arguments
         .nodes
-        .filter(|_| has_leader(&status))
+        .filter(|_| status.has_leader())
         .and_then(|nodes| health::missing_machines(&status, nodes));
     if let Some(missing) = missing {
         status.findings.insert(0, missing);
@@ -84,7 +84,7 @@ async fn render(status: &ClusterStatus, connect: &Connect<'_>) -> Result<String,
         return output::pretty(status);
     }
     // Without a leader, the members are probed from here.
-    let answering = if has_leader(status) {
+    let answering = if status.has_leader() {
         None
     } else {
         Some(reach::answering(status).await)

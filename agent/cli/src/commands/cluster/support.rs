@@ -23,7 +23,7 @@ use swarmer_runtime::http_client::{AgentClient, Target, escape_path};
 use swarmer_runtime::task::clock;
 
 use self::archive::Archive;
-use crate::client::cluster_status::{self, has_leader};
+use crate::client::cluster_status;
 use crate::client::connect::{self, Connect, LocalAgent, NODE_CONFIG};
 use crate::client::{engines, other_servers, poll};
 use crate::failure::Failure;
@@ -249,7 +249,7 @@ impl Collector {
         let mut report = HostReport::default();
         let best = views.into_iter().max_by_key(|(status, _)| {
             let is_voter = status.voters.contains(&status.node);
-            (has_leader(status), is_voter, status.applied)
+            (status.has_leader(), is_voter, status.applied)
         });
         let Some((mut status, client)) = best else {
             let why = "no agent has sent the status".to_owned();
@@ -261,7 +261,7 @@ impl Collector {
             self.read::<Vec<ServiceOverview>>(&client, "/v1/swarmer/swarm/services/"),
             self.within(async { Ok(reach::answering(&status).await) }),
         );
-        let answering = answering.ok().filter(|_| !has_leader(&status));
+        let answering = answering.ok().filter(|_| !status.has_leader());
         support::reduce_status(&mut status);
         let text = status_text::render(&status, answering.as_deref());
         report.add("status.txt", Ok(text.into()));

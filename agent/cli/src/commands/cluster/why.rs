@@ -73,7 +73,7 @@ pub(crate) async fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<
     let since = arguments.since.unwrap_or(UnixMillis::ZERO);
     let is_cut_off = events.len() >= arguments.limit as usize
         && events.last().is_some_and(|oldest| oldest.time >= since);
-    events.retain(|event| event.time >= since);
+    events.retain(|event| event.reaches(since));
     if connect.json() {
         return output::json(&events);
     }

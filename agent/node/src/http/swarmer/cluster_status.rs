@@ -7,8 +7,8 @@ use serde::Serialize;
 use swarmer_api::responses::Ca;
 use swarmer_cluster::store::{Answer, NO_LEADER, Question, StatusReport};
 use swarmer_core::model::{
-    CheckStatus, ClusterStatus, Event, Finding, Lenient, Member, MemberStatus, MemberSummary,
-    NodeId, SlowServers, Topic, UnixMillis, is_reserved,
+    CheckStatus, ClusterStatus, Event, Lenient, Member, MemberStatus, MemberSummary, NodeId,
+    SlowServers, Topic, UnixMillis, duration, is_reserved,
 };
 use swarmer_core::state::State;
 use swarmer_http::base::{Outcome, Problem, Reply, Request, parse_uint, read};
@@ -17,6 +17,7 @@ use swarmer_plan::access::{has_deployer_token, join_tokens};
 use swarmer_plan::alerts::outages;
 use swarmer_plan::deploys::DEPLOYS;
 use swarmer_plan::deploys::variable_history::stack_of_change;
+use swarmer_plan::health::service_health::Health;
 use swarmer_plan::services::failures;
 use swarmer_plan::services::failures::SERVICES_FAIL;
 use swarmer_plan::stacks::stack_changes::name_in_file;
@@ -59,14 +60,14 @@ pub(crate) async fn cluster_status(api: &Api) -> ClusterStatus {
     with_findings(api, status_without_findings(api).await)
 }
 
-/// The findings about routes whose requests fail. There are none while the cluster has no leader.
-pub(super) async fn failing_routes(api: &Api) -> Vec<Finding> {
-    health::failing_routes(&status_without_findings(api).await)
-}
-
 fn with_findings(api: &Api, mut status: ClusterStatus) -> ClusterStatus {
+    health::date_outages(&mut status);
     status.findings = health::findings(&status);
     health::explain_lost_volumes(&mut status, || applications(api).unwrap_or_default());
+    for at in 0..status.members.len() {
+        let condition = health::node_condition(&status, &status.members[at]);
+        status.members[at].condition = Some(Lenient::Known(condition));
+    }
     status
 }
 
@@ -131,6 +132,7 @@ fn moved(api: &Api, state: &State) -> Option<String> {
 #[derive(Serialize)]
 struct ServiceSummary<'a> {
     name: &'a str,
+    health: Health,
     /// The node, and what the worst check says.
     instances: Vec<(String, CheckStatus)>,
 }
@@ -143,6 +145,7 @@ pub(crate) async fn services(api: Api, request: Request) -> Outcome {
     };
     let render = |state: &State| {
         let names = state.catalog().service_names().map(|(name, _)| name);
+        let failing = failures::failing(state);
         let summary = |name| {
             let instances = state.catalog().instances(name).into_iter();
             let instances = instances.map(|instance| {
@@ -150,9 +153,11 @@ pub(crate) async fn services(api: Api, request: Request) -> Outcome {
                 let worst = worst.unwrap_or(CheckStatus::Passing);
                 (instance.node.name.clone(), worst)
             });
+            let instances = Vec::from_iter(instances);
             ServiceSummary {
                 name,
-                instances: instances.collect(),
+                health: health::serving::catalog_health(name, &instances, &failing),
+                instances,
             }
         };
         let services = names.filter(|name| !is_reserved(name)).map(summary);
@@ -241,6 +246,13 @@ fn view(api: &Api, state: &State, report: &StatusReport, problem: Option<String>
         .map(|member| member_view(state, member, leader, report, node.timing.grace))
         .collect();
     members.sort_by(|a, b| a.name.cmp(&b.name));
+    let now = clock::unix_millis();
+    let unanswered = api.store().latencies.lock().unanswered.clone();
+    for member in &mut members {
+        member.unanswered = unanswered
+            .get(&member.name)
+            .map(|last| duration::millis(now - *last));
+    }
     // A server's own events are as new as its catalog; what the leader reports is a moment older.
     let leaders = members.iter_mut().find(|member| member.leader);
     let told = leaders.and_then(|leader| leader.report.get_mut(SERVICES_FAIL.key));
@@ -271,16 +283,17 @@ fn view(api: &Api, state: &State, report: &StatusReport, problem: Option<String>
         learners: report.learners.iter().map(name).collect(),
         members,
         failing: failures::failing(state),
+        failing_since: outages::failing_since(state.events().iter().map(Arc::as_ref)),
         waiting: Some(api.waits()).filter(|why| state.cluster().is_none() && !why.is_empty()),
         swarm: report.swarm.clone(),
         stored: report.stored,
         limits: state.limits(),
-        time: clock::unix_millis(),
+        time: now,
         findings: Vec::new(),
         is_rehearsal: api.store().is_rehearsal(),
         ca_expires: ca_expires(state),
         revoked_with_login: join_tokens::revoked_with_login(state).map(|id| id.to_string()),
-        has_deployer_token: has_deployer_token(state, clock::unix_millis()),
+        has_deployer_token: has_deployer_token(state, now),
         left_drained: state
             .find(IN_PLACE)
             .ok()
@@ -329,6 +342,8 @@ fn member_view(
         version: member.version.clone(),
         leader: leader == Some(member.id),
         voter: report.voters.contains(&member.id),
+        condition: None,
+        unanswered: None,
         health: lease_check(state, name).map(Lenient::from),
         lease_age: lease.map(|lease| lease.age),
         proving: lease.and_then(|lease| lease.proving),

@@ -293,6 +293,7 @@ pub(super) fn add_results(state: &State, services: &mut [ServiceOverview]) {
             job.is_stopped = service.health == Health::Stopped;
             let (health, reason) = verdict(&job, now);
             service.health = health;
+            service.is_paused = job.is_paused && !job.is_stopped;
             service.reason = reason;
             service.nodes = Vec::from_iter(job.active().and_then(|run| run.node.clone()));
         }

@@ -8,6 +8,7 @@ use swarmer_api::swarm::TaskOverview;
 use swarmer_core::model::Member;
 use swarmer_core::proxy::site::Site;
 use swarmer_http::base::{Outcome, Problem, Reply, Request};
+use swarmer_plan::health::serving::Serving;
 use swarmer_plan::spec::task::TaskState;
 
 use crate::docker::services::{UsageByTask, cluster_nodes};
@@ -18,19 +19,23 @@ pub(super) async fn list_services(api: &Api, request: &Request) -> Outcome {
     let engine = api.parts().manager()?;
     let members = cluster_nodes(&api.store().state());
     let sites = open_sites(api).unwrap_or_default();
-    let failing = if sites.is_empty() {
-        Vec::new()
-    } else {
-        super::cluster_status::failing_routes(api).await
-    };
-    let mut services = engine.service_overviews(&members, &failing).await?;
+    let status = super::cluster_status::cluster_status(api).await;
+    let mut services = engine.service_overviews(&members, &status).await?;
     super::jobs::add_results(&api.store().state(), &mut services);
     services.retain(|service| api.sees_stack(request, service.stack.as_deref()));
-    for site in sites {
-        let mut services = services.iter_mut();
-        if let Some(service) = services.find(|service| service.status.name == site.name) {
-            let urls = site.places.iter().map(|place| format!("https://{place}"));
-            service.urls.extend(urls);
+    for service in &mut services {
+        let serving = Serving {
+            status: &status,
+            name: &service.status.name,
+            registered: service.status.registered.as_deref(),
+            nodes: &service.nodes,
+        };
+        service.since = serving.since(service.health);
+        let own = sites.iter().filter(|site| site.name == serving.name);
+        for place in own.flat_map(|site| &site.places) {
+            let health = serving.url_health(place, service.health, service.reason.as_deref());
+            service.urls.push(health.url.clone());
+            service.url_health.push(health);
         }
     }
     Ok(Reply::json(&services))

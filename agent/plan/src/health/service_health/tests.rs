@@ -215,7 +215,7 @@ fn a_service_whose_requests_fail_is_not_healthy() {
         (0, "1 w1 remove running 99 98", Stopped),
     ] {
         let mut service = service(Mode::Replicated, replicas, &[task]);
-        service.failing_requests = Some("fails most requests".to_owned());
+        service.serving_problem = Some("fails most requests".to_owned());
         assert_eq!(service.verdict(UnixMillis(NOW)).health, expected, "{task}");
     }
 }
