@@ -14,7 +14,7 @@ function longNames(status) {
   const worker = { ...first, name: `x${HOST}`, address: "fd12:3456:789a:1234:5678:9abc:def0:1234", role: "worker", voter: false, leader: false, report };
   const finding = { severity: "fails", subject: worker.name, problem: "is unreachable", since: 240_000, evidence: `${IMAGE} ${KEY}.`, cost: "It costs.", next: `\`swarmer members remove ${worker.name}\`` };
   const errors = [{ node: HOST, error: `No such image: ${IMAGE}` }];
-  const swarm = { name: NAME, registered: null, image: `${IMAGE}@sha256:1`, replicas: 3, running: 1, available: 1, desired: 3, ended: 0, update: "the update is paused", errors, stack: `${NAME}-stack`, urls: [`https://${NAME}.${HOST}`], nodes: [HOST], restarts: 4, health: "failing", reason: errors[0].error };
+  const swarm = { name: NAME, registered: null, image: `${IMAGE}@sha256:1`, replicas: 3, running: 1, available: 1, desired: 3, ended: 0, update: "the update is paused", errors, stack: `${NAME}-stack`, url_health: [{ url: `https://${NAME}.${HOST}`, condition: "failing", reason: errors[0].error, since: 240_000 }], nodes: [HOST], restarts: 4, health: "failing", reason: errors[0].error };
   const task = { id: "4f2c9e1b4f2c9e1b4f2c9e1b4", slot: 12, node: HOST, state: "running", current: true, created: status.time - 9e8, image: IMAGE, error: errors[0].error, cpu_percent: 1234.5, memory_bytes: 999e6, memory_limit_bytes: 16e9 };
   const deployed = { number: 128, time: status.time, by: `someone.with.a.long.name@${HOST}`, back_to: 127, state: "failed", error: `${IMAGE} is not there`, changes: [`${NAME}: image ${IMAGE} → ${IMAGE}`], result: "rolled_back", reason: `${IMAGE} is not there`, log: [IMAGE.repeat(3)], waiting: [IMAGE], rollback: `${NAME} was rolled back.`, rollback_deploy: 127 };
   const check = { CheckID: "a", Name: `Service '${NAME}' check`, Status: "critical", Output: `GET http://${HOST}:8080/health: 503`, ServiceName: NAME };
@@ -30,8 +30,8 @@ function longNames(status) {
     [`swarmer/jobs/${job.name}`]: job,
     "swarmer/jobs/": [job],
     "swarmer/jobs-log/": { text: line.text, is_cut: true, unread: [] },
-    "swarmer/status": { ...status, stack: "warehouse-logistics", dc: "eu-central-1", members: [{ ...first, name: HOST, report }, ...members, worker, { ...worker, name: `y${HOST}`, status: "lapsed", since: 240_000 }], findings: [finding] },
-    "swarmer/services": [{ name: NAME, instances: Array(30).fill([HOST, "critical"]) }, { name: "web", instances: [[HOST, "passing"]] }],
+    "swarmer/status": { ...status, stack: "warehouse-logistics", dc: "eu-central-1", members: [{ ...first, name: HOST, report }, ...members, worker, { ...worker, name: `y${HOST}`, status: "lapsed", condition: "unreachable", since: 240_000 }], findings: [finding] },
+    "swarmer/services": [{ name: NAME, health: "failing", instances: Array(30).fill([HOST, "critical"]) }, { name: "web", health: "healthy", instances: [[HOST, "passing"]] }],
     "swarmer/swarm/services/": [swarm, { ...swarm, name: `${NAME}-2`, running: 3, errors: [] }, { ...swarm, name: "job", stack: null, health: "completed" }, { ...swarm, name: job.name, health: "scheduled", schedule: job.cron }],
     "swarmer/swarm/tasks/": [task, { ...task, id: "b", current: false }],
     [`swarmer/swarm/services/${NAME}`]: { compose: "services:" },

@@ -4,6 +4,14 @@ import { useEffect, useRef } from "preact/hooks";
 
 export type State = "ok" | "warn" | "bad" | "gone" | "busy" | "todo";
 
+/** The server's verdict on a node or a URL. */
+export type Condition = "healthy" | "warning" | "failing" | "starting" | "stopped" | "leaving" | "unreachable" | "unknown";
+export type Health = "healthy" | "starting" | "failing" | "completed" | "stopped" | "scheduled" | "unknown";
+
+export const MARKS: Record<Condition | Health, State> = {
+  healthy: "ok", completed: "ok", scheduled: "ok", warning: "warn", failing: "bad", starting: "busy", stopped: "todo", leaving: "todo", unreachable: "gone", unknown: "gone",
+};
+
 export interface Finding {
   severity: "fails" | "warns";
   subject: string;
@@ -27,7 +35,7 @@ export interface Member {
   version: string;
   leader: boolean;
   voter: boolean;
-  health: string | null;
+  condition: Condition;
   lease_age: number | null;
   since: number;
   services: number;
@@ -51,6 +59,7 @@ export interface Status {
 /** Each instance is a node's name and what the worst of its checks says. */
 export interface Service {
   name: string;
+  health: Health;
   instances: [string, "passing" | "warning" | "critical"][];
 }
 
@@ -71,6 +80,8 @@ async function refusal(answer: Response): Promise<Refused> {
   const code = answer.headers.get("X-Swarmer-Error") ?? "";
   // An HTML page comes from a load balancer in front of the agent.
   if (answer.headers.get("Content-Type")?.startsWith("text/html")) return new Refused(answer.status, "");
+  // Consul's text for a request that is too large ends with a link to Consul's manual.
+  if (answer.status === 413) return new Refused(413, (await answer.text()).replace(/ See https:\S+/, ""), code);
   if (code !== "risk_not_accepted") return new Refused(answer.status, await answer.text(), code);
   const { risks }: { risks: Risk[] } = await answer.json();
   return new Refused(answer.status, `Nothing was changed. ${risks.map(({ what }) => what).join(" ")}`, code, risks);
@@ -188,6 +199,7 @@ const EVERY = 2000;
 const POLL_TIMEOUT = 30_000;
 
 export const age = computed(() => (heard.value ? now.value - heard.value : 0));
+export const hasLeader = computed(() => !leaderless.value);
 /** Why nothing can be changed now; empty if it can. */
 export const stale = computed(() => {
   if (age.value > SILENT) return `This agent has not answered for ${ago(age.value)}`;
@@ -196,7 +208,7 @@ export const stale = computed(() => {
 /** For how long there has been no leader; empty while there is one. */
 export const leaderless = computed(() => {
   const seen = status.value;
-  if (!seen || seen.leader) return "";
+  if (!seen || (seen.leader && !seen.problem)) return "";
   return seen.leader_contact < NEVER ? ago(seen.leader_contact) : "as long as this agent has been running";
 });
 
@@ -266,6 +278,11 @@ export function useAnswer<T>(path: string, every = 3000) {
     changes.current++;
     answer.value = to(answer.value);
   };
+  /** Asks at once, after this page has changed something whose result it does not know. */
+  const refresh = async () => {
+    const found: T = await (await ask(path)).json();
+    change(() => found);
+  };
   useEffect(() => {
     let asked = false;
     const unmounted = new AbortController();
@@ -295,7 +312,7 @@ export function useAnswer<T>(path: string, every = 3000) {
       unmounted.abort();
     };
   }, [path]);
-  return { answer, refused, refusedWith, change };
+  return { answer, refused, refusedWith, change, refresh };
 }
 
 /** `4 min`, as `swarmer status` rounds. */
@@ -306,30 +323,20 @@ export function ago(time: number): string {
     [60_000, "min"],
     [1000, "s"],
   ];
-  const [size, unit] = units.find(([size]) => time >= size) ?? [1, "ms"];
-  const count = Math.floor(time / size);
-  return `${count} ${unit === "days" && count === 1 ? "day" : unit}`;
+  const [size, unit] = units.find(([size]) => time >= (size > 1000 ? 2 * size : size)) ?? [1, "ms"];
+  return `${Math.floor(time / size)} ${unit}`;
 }
 
-export const isSilent = ({ status }: Member) => status === "lapsed" || status === "failed";
+export const isSilent = ({ condition }: Member) => condition === "unreachable";
 
-/** Why a node is not alive, in the words of `swarmer status`; empty if it is. */
-export const away = (member: Member) => (isSilent(member) ? `unreachable for ${ago(member.since)}` : member.status === "leaving" ? "leaving" : "");
-
-export function stateOf(member: Member, findings: Finding[]): State {
-  if (isSilent(member)) return "gone";
-  if (member.status === "leaving") return "todo";
-  const worst = findings.find((finding) => finding.subject === member.name && !finding.cause);
-  if (!worst) return "ok";
-  if (worst.severity === "warns") return "warn";
-  return member.health === "passing" ? "bad" : "busy";
-}
+/** The node's condition in the words of `swarmer status`. */
+export const describe = (member: Member) => (isSilent(member) ? `unreachable for ${ago(member.since)}` : member.condition);
 
 export const WORDS: Record<State, string> = {
   ok: "healthy",
   warn: "warning",
   bad: "failing",
-  gone: "unreachable",
+  gone: "unreachable or unknown",
   busy: "starting",
   todo: "leaving",
 };
@@ -340,5 +347,5 @@ export const OF_CHECK: Record<string, State> = { passing: "ok", warning: "warn",
 const silentNames = computed(() => status.value?.members.filter(isSilent).map(({ name }) => name).join(" ") ?? "");
 export const silent = computed(() => new Set(silentNames.value.split(" ")));
 
-/** What runs on a silent node is silent, too: what its checks said is old. */
-export const stateOn = (node: string, check: string): State => (silent.value.has(node) ? "gone" : (OF_CHECK[check] ?? "ok"));
+/** A check's result is old if its node is silent, or if there is no leader to record a new one. */
+export const stateOn = (node: string, check: string): State => (!hasLeader.value || silent.value.has(node) ? "gone" : (OF_CHECK[check] ?? "ok"));

@@ -3,7 +3,9 @@ import { type Signal, useSignal } from "@preact/signals";
 import type { JSX } from "preact";
 import { Refused, type Risk, accepting, ago, ask, now, sleep, stale, status } from "./api";
 import { localTime } from "./log";
-import { Mark, Text, confirm } from "./parts";
+import { confirm } from "./dialog";
+import { Mark, Text } from "./parts";
+import { quote } from "./text";
 
 /** Times are in milliseconds. */
 export interface Volume {
@@ -55,7 +57,8 @@ export function JobState({ job: { value } }: { job: Job }): JSX.Element | null {
   return value && <p role={value.state === "bad" ? "alert" : "status"}><Mark state={value.state} word={{ busy: "running", ok: "done", bad: "failed" }[value.state]} /> <Text>{value.text}</Text></p>;
 }
 
-export function BackUpButton({ job, name, isStack }: { job: Job; name: string; isStack?: boolean }): JSX.Element {
+/** `refresh` reads the page's list again, so that it has the backup as soon as that is reported. */
+export function BackUpButton({ job, name, refresh, isStack }: { job: Job; name: string; refresh: () => Promise<void>; isStack?: boolean }): JSX.Element {
   const backUp = async (): Promise<string> => {
     const answer = await ask(route(isStack ? "-copy-stack" : "-copy", name), { method: "PUT" });
     const names: string[] = isStack ? await answer.json() : [name];
@@ -63,6 +66,7 @@ export function BackUpButton({ job, name, isStack }: { job: Job; name: string; i
       const { backup_health: health } = await waitFor(volume, "copy", "backed up");
       if (health?.damage) throw new Error(`The backup of ${volume} may not restore, because its repository is damaged. The overview names the next step.`);
     }
+    await refresh().catch(() => {});
     return `Backed up ${names.join(", ")}.`;
   };
   return <button disabled={!!stale.value || job.value?.state === "busy"} title={stale.value} onClick={() => follow(job, `Backing up ${name}…`, backUp())}>Back up now</button>;
@@ -71,7 +75,7 @@ export function BackUpButton({ job, name, isStack }: { job: Job; name: string; i
 /** Names the jobs, such as migrations, whose changes the restored data lacks. */
 async function undoneJobs({ stack }: Volume): Promise<string> {
   const project = stack ? await read<{ undone_jobs?: Record<string, string>; command?: string }>(`swarmer/projects/${encodeURIComponent(stack)}`).catch(() => null) : null;
-  const next = (job: string): string => (project?.command === "up" ? "The next `swarmer up` runs it again." : `To run it again, use \`swarmer restart ${job}\`.`);
+  const next = (job: string): string => (project?.command === "up" ? "The next `swarmer up` runs it again." : `To run it again, use \`swarmer restart ${quote(job)}\`.`);
   return Object.entries(project?.undone_jobs ?? {}).map(([job, volume]) => ` The job ${job} ran after this backup, so ${volume} lacks its changes. ${next(job)}`).join("");
 }
 

@@ -1,6 +1,6 @@
 // The Compose file that is about to be deployed, as it was chosen or typed: it outlives a look at another page.
 import { signal } from "@preact/signals";
-import { confirm } from "./parts";
+import { confirm } from "./dialog";
 import { guard } from "./unsaved";
 
 export interface Given {
@@ -8,12 +8,14 @@ export interface Given {
   name: string;
   text: string;
   stack: string;
+  prune: boolean;
+  timeout: string;
   variables: Record<string, string>;
   /** What it refers to, by file name, in base64. */
   files: Record<string, string>;
 }
 
-const NOTHING: Given = { name: "compose.yml", text: "", stack: "", variables: {}, files: {} };
+const NOTHING: Given = { name: "compose.yml", text: "", stack: "", prune: false, timeout: "", variables: {}, files: {} };
 export const given = signal(NOTHING);
 /** What is in a file or in the cluster, too: the rest was typed here. */
 let saved = NOTHING;

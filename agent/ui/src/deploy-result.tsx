@@ -76,8 +76,8 @@ export function ResultDetails({ deploy, history }: { deploy: DeployEntry; histor
   if (!reason && !waiting.length && !log.length && !rollback && !rollbackDeploy) return null;
   return (
     <div class="result">
-      {reason && <p class={labelOf(deploy).mark === "bad" ? "bad" : ""}>{reason}</p>}
-      {waiting.length > 0 && <ul class="pre" aria-label="Waiting for">{waiting.map((what) => <li key={what}><Mark state="busy" word="waiting" /><span>{what}</span></li>)}</ul>}
+      {reason && <p class={labelOf(deploy).mark === "bad" ? "bad" : ""}><Text>{reason}</Text></p>}
+      {waiting.length > 0 && <ul class="pre" aria-label="Waiting for">{waiting.map((what) => <li key={what}><Mark state="busy" word="waiting" /><span><Text>{what}</Text></span></li>)}</ul>}
       {check.length > 0 && <><p>The health check's last output:</p><pre class="log lines" tabIndex={0} aria-label="Last output of the health check">{plain(check.join("\n"))}</pre></>}
       {log.length > 0 && <pre class="log lines" tabIndex={0} aria-label="Last log lines of the failing container">{plain(log.join("\n"))}</pre>}
       {rollback && <p><Text>{rollback}</Text></p>}

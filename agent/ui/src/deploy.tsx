@@ -1,45 +1,14 @@
 // A Compose file: what it would change, whether that can work, and how it goes.
 import { type Signal, useSignal } from "@preact/signals";
 import { useEffect, useLayoutEffect } from "preact/hooks";
-import { Refused, type Risk, accepting, ask, operator, stale, status, useAnswer } from "./api";
+import { Refused, ask, operator, stale, status, useAnswer } from "./api";
 import { type Given, add, baseName, begin, given, isDeployed, stackAfter, stackOf } from "./compose";
 import { type DeployEntry, PollFailure, ResultDetails, labelOf } from "./deploy-result";
-import { ChooseFiles, Copy, ForOperators, Mark, Option, PLAN_CHANGED, Problem, Risks } from "./parts";
-import { ServiceLink, Urls } from "./service-cells";
+import { PLAN_CHANGED, Risks } from "./dialog";
+import { ChooseFiles, Copy, ForOperators, Mark, Option, Problem, Text } from "./parts";
+import { Changes, type Plan, PlannedChanges, type Service, checksOf, confirming, risksOf } from "./plan";
+import { Urls } from "./service-cells";
 import { quote } from "./text";
-
-interface Change {
-  key: string[];
-  from: string | null;
-  to: string | null;
-  line?: number;
-}
-
-interface Service {
-  name: string;
-  act: "create" | "update" | "keep" | "remove" | "leave";
-  changes: Change[];
-  how: string;
-  line?: number;
-}
-
-export interface Plan {
-  services: Service[];
-  /** Networks, configs and secrets. */
-  made: string[];
-  problems: { code: string; fails: boolean; risk?: boolean; what: string }[];
-  /** The server refuses a request with this ID if it would do something else than this plan. */
-  id?: string;
-  /** Where its services can be reached from outside. */
-  addresses?: string[];
-  /** The number of the deploy that was started. It is absent if there was nothing to do. */
-  number?: number;
-}
-
-export const risksOf = ({ problems }: Plan): Risk[] => problems.filter(({ risk }) => risk);
-
-/** Ties a request's query to the plan on the screen, and accepts that plan's risks. */
-export const confirming = (query: string, { id }: Plan, risks: Risk[]) => accepting(`?${query}${id ? `&plan=${id}` : ""}`, risks).slice(1);
 
 interface Wrong {
   line: number | null;
@@ -53,25 +22,27 @@ interface Wrong {
 
 const count = (number: number, one: string, more: string) => `${number} ${number === 1 ? one : more}`;
 
-function put({ name, text, stack, variables, files }: Given, missing: string[], query: string) {
+function put({ name, text, stack, variables, files, prune, timeout }: Given, missing: string[], query: string) {
   // The file says `./conf/app.conf`, and the browser only knows `app.conf`.
   const named = Object.fromEntries(missing.map((path) => [path, files[baseName(path)]]).filter(([, content]) => content !== undefined));
   const body = JSON.stringify({ compose: text, name, variables, files: named });
-  return ask(`swarmer/stacks/${encodeURIComponent(stack)}?${query}`, { method: "PUT", body });
+  const options = `${prune ? "&prune" : ""}${timeout && `&timeout=${encodeURIComponent(timeout)}`}`;
+  return ask(`swarmer/stacks/${encodeURIComponent(stack)}?${query}${options}`, { method: "PUT", body });
 }
 
 function title({ services }: Plan): [string, string] {
   const of = (act: Service["act"]) => services.filter((service) => service.act === act).length;
-  const [changed, made, kept] = [of("update"), of("create"), of("keep")];
-  const parts = [changed && `${count(changed, "service", "services")} to update`, made && `${count(made, "service", "services")} to create`];
+  const [changed, made, removed, kept] = [of("update"), of("create"), of("remove"), of("keep")];
+  const parts = [changed && `${count(changed, "service", "services")} to update`, made && `${count(made, "service", "services")} to create`, removed && `${count(removed, "service", "services")} to remove`];
   const said = parts.filter(Boolean).join(", ");
   return [said || "No changes", kept ? `${count(kept, "service is", "services are")} unchanged.` : ""];
 }
 
 /** The command has no values of variables, because any of them may be a secret. */
-function command({ name, text, stack }: Given, rollBack: boolean): string {
+function command({ name, text, stack, prune, timeout }: Given, rollBack: boolean): string {
   const named = stackOf({ name, text }) === stack ? "" : `--name ${quote(stack)} `;
-  return `swarmer deploy ${named}${rollBack ? "--rollback-on-failure " : ""}${quote(name.replace(/^-/, "./-"))}`;
+  const flags = [named, prune && "--prune ", timeout && `--timeout ${quote(timeout)} `, rollBack && "--rollback-on-failure "];
+  return `swarmer deploy ${flags.filter(Boolean).join("")}${quote(name.replace(/^-/, "./-"))}`;
 }
 
 /** The lines that are new, or say something new. */
@@ -91,21 +62,6 @@ function changed(text: string, plan: Plan | null): Set<number> {
   return found;
 }
 
-function Changes({ service, stack, linked }: { service: Service; stack: string; linked?: boolean }) {
-  const name = service.name.replace(`${stack}_`, "");
-  return (
-    <li>
-      <h3>{linked ? <ServiceLink name={service.name} label={name} /> : name} {service.act === "create" && <span class="tag">new</span>}</h3>
-      <dl class="kv">
-        {service.changes.map(({ key, from, to }) => (
-          <><dt>{key.at(-1)}</dt><dd>{from !== null && <s>{from}</s>} {to}</dd></>
-        ))}
-      </dl>
-      <p>{service.how}</p>
-    </li>
-  );
-}
-
 function Missing({ wrong }: { wrong: Wrong[] }) {
   const set = (name: string, value: string) => (given.value = { ...given.value, variables: { ...given.value.variables, [name]: value } });
   const variables = [...new Set([...wrong.flatMap(({ variable }) => variable ?? []), ...Object.keys(given.value.variables)])].sort();
@@ -120,7 +76,7 @@ function Missing({ wrong }: { wrong: Wrong[] }) {
       {others.length > 0 && <div class="head"><h2>Errors in the file</h2></div>}
       <ul class="pre" role="alert">
         {others.map(({ line, key, problem, file }) => (
-          <li key={key + problem}><Mark state="bad" /><span>{line && `Line ${line}: `}{file ? `the referenced file ${file} is missing. Drop it on this page.` : [key, problem].filter(Boolean).join(": ")}</span></li>
+          <li key={key + problem}><Mark state="bad" /><span>{line && `Line ${line}: `}<Text>{file ? `the referenced file ${file} is missing. Drop it on this page.` : [key, problem].filter(Boolean).join(": ")}</Text></span></li>
         ))}
       </ul>
     </section>
@@ -247,7 +203,7 @@ export function Deploy() {
 
 function File({ plan }: { plan: Plan | null }) {
   const edits = useSignal(false);
-  const { text, name, stack } = given.value;
+  const { text, name, stack, prune, timeout } = given.value;
   const marked = changed(text, plan);
   const set = (more: Partial<Given>) => (given.value = { ...given.value, ...more });
   const type = (typed: string) => {
@@ -264,7 +220,12 @@ function File({ plan }: { plan: Plan | null }) {
           <ChooseFiles multiple take={add} label={text ? "Add files" : "Choose files"} />
         </span>
       </div>
-      <label class="field"><span>Stack</span><input value={stack} placeholder="shop" onInput={(event) => set({ stack: event.currentTarget.value.trim() })} /></label>
+      {/* The server's advice names the flags of `swarmer deploy`, so each control shows its flag. */}
+      <div class="options">
+        <label><span>Stack <code>--name</code></span><input aria-label="Stack" value={stack} placeholder="shop" onInput={(event) => set({ stack: event.currentTarget.value.trim() })} /></label>
+        <label><span>Timeout <code>--timeout</code></span><input value={timeout} placeholder="10m" onInput={(event) => set({ timeout: event.currentTarget.value.trim() })} /></label>
+        <label class="option"><input type="checkbox" checked={prune} onChange={(event) => set({ prune: event.currentTarget.checked })} /><span>Remove the services that are not in the file <code>--prune</code></span></label>
+      </div>
       {text.trim() && !stack && <p class="warn" role="status">Enter a name for the stack to see the plan, or add a top-level name to the file.</p>}
       {plan && !edits.value ? (
         <ol class="code" tabIndex={0} aria-label="Compose file; changed lines are marked">
@@ -278,23 +239,20 @@ function File({ plan }: { plan: Plan | null }) {
 }
 
 function What({ plan, stack, showValues }: { plan: Plan; stack: string; showValues: Signal<boolean> }) {
-  const shown = plan.services.filter(({ act }) => act !== "keep");
-  const problems = plan.problems.filter(({ risk }) => !risk);
+  const checks = checksOf(plan);
   return (
     <>
-      {shown.length > 0 && (
+      {plan.services.some(({ act }) => act !== "keep") && (
         <section>
           <div class="head"><h2>Planned changes</h2><Option label="Show values" checked={showValues} /></div>
-          <ul class="diff">{shown.map((service) => <Changes key={service.name} service={service} stack={stack} />)}</ul>
-          {plan.made.length > 0 && <p class="dim">Also created: {plan.made.join(", ")}.</p>}
-          {plan.addresses && <p>Public URLs: <Urls urls={plan.addresses} /></p>}
+          <PlannedChanges plan={plan} stack={stack} />
         </section>
       )}
       <section>
         <div class="head"><h2>Pre-deploy checks</h2></div>
         <ul class="pre">
-          {problems.map(({ fails, what }) => <li key={what}><Mark state={fails ? "bad" : "warn"} /><span>{what}</span></li>)}
-          {!problems.length && <li><Mark state="ok" /><span>The required images, ports, networks and memory are available.</span></li>}
+          {checks}
+          {!checks.length && <li><Mark state="ok" /><span>The required images, ports, networks and memory are available.</span></li>}
         </ul>
       </section>
     </>

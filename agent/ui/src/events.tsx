@@ -19,6 +19,8 @@ export interface Event {
   cause?: number;
   /** When the outage that begins with this event has ended. */
   ended?: number;
+  /** The outage that begins with this event has not ended. */
+  ongoing?: boolean;
   /** The event with which this event's outage has begun. */
   part_of?: number;
 }
@@ -38,7 +40,7 @@ const capital = (text: string) => text.replace(/^(the|a|an|it|its|no|failure) /,
 export function Happened({ event, chosen }: { event: Event; chosen?: boolean }) {
   return (
     <a href={`#/events/${event.index}`} aria-current={chosen ? "true" : undefined} onClick={chosen ? reveal : undefined}>
-      <time class="dim">{clock(event.time)}</time><span>{capital(event.what)}{!!event.ended && <span class="dim">, ended after {ago(event.ended - event.time)}</span>}</span>
+      <time class="dim">{clock(event.time)}</time><span>{capital(event.what)}{!!event.ended && <span class="dim">, ended after {ago(event.ended - event.time)}</span>}{event.ongoing && <span class="dim">, ongoing</span>}</span>
     </a>
   );
 }
@@ -134,8 +136,8 @@ export function Events({ at }: { at: string }) {
   if (refused.value && !events) return <Empty title="Cannot load the events">{refused.value}</Empty>;
   if (!events) return <p class="dim">Loading events…</p>;
   if (!events.length) return <Empty title="No events yet">Node joins and departures, deploys and operator actions appear here.</Empty>;
-  const fits = ({ what, by, subject, seen, decided }: Event) => [subject, what, by, seen, decided].join(" ").toLowerCase().includes(wanted.value.toLowerCase());
-  const found = entries(events.filter((event) => fits(event) && Date.now() - event.time <= hours.value * 3_600_000));
+  const fits = ({ what, by, subject, seen, decided }: Event) => [subject, what, by, seen, decided].join(" ").toLowerCase().includes(wanted.value.trim().toLowerCase());
+  const found = entries(events.filter((event) => fits(event) && (event.ongoing || Date.now() - (event.ended ?? event.time) <= hours.value * 3_600_000)));
   const listed = showsAll.value ? found : found.slice(0, LISTED);
   const chosen = number ? events.find(({ index }) => String(index) === number) : found[0];
   return (

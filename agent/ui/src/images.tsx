@@ -1,6 +1,7 @@
 import { useSignal } from "@preact/signals";
 import { ago, ask, now, operator, seesCluster, stale, status, useAnswer } from "./api";
-import { Copy, Empty, ForOperators, Rows, confirm, say } from "./parts";
+import { confirm } from "./dialog";
+import { Copy, Empty, ForOperators, Rows, say } from "./parts";
 import { type SwarmService, useSwarm } from "./swarm";
 
 export interface Image {
@@ -53,7 +54,7 @@ export function Images({ at }: { at: string }) {
     const costs = ["Nodes can no longer pull this image, and services cannot be rolled back to it."];
     confirm({ title: `Remove ${name} from ${cluster}?`, costs, button: "Remove the image", risk: true, act });
   };
-  const fits = (image: Image) => nameOf(image).toLowerCase().includes(wanted.value.toLowerCase());
+  const fits = (image: Image) => `${nameOf(image)} ${image.digest}`.toLowerCase().includes(wanted.value.trim().toLowerCase());
   const found = images.value.filter(fits).sort(newestFirst);
   const repositories = new Set(images.value.map((image) => image.repository)).size;
   const count = (number: number, one: string, more: string) => `${number} ${number === 1 ? one : more}`;
@@ -96,6 +97,7 @@ export function Images({ at }: { at: string }) {
             }}
           />
         </table>
+        {!found.length && <p class="dim">No images match your search.</p>}
       </section>
     </>
   );

@@ -3,7 +3,8 @@ import { useSignal } from "@preact/signals";
 import { Fragment, type JSX } from "preact";
 import { type State, ago, ask, maintains, now, seesSwarm, stale, useAnswer } from "./api";
 import { localTime } from "./log";
-import { Copy, Empty, ForOperators, Mark, confirm } from "./parts";
+import { confirm } from "./dialog";
+import { Copy, Empty, ForOperators, Mark } from "./parts";
 import { ServiceLink } from "./service-cells";
 import { plain, quote } from "./text";
 

@@ -1,11 +1,12 @@
 // One key: its value in an editor, who has its lock, and what to do if somebody else was faster.
 import { signal, useSignal } from "@preact/signals";
-import { useEffect, useRef } from "preact/hooks";
+import { useEffect, useLayoutEffect, useRef } from "preact/hooks";
 import { Refused, ask, sleep, stale, visible } from "./api";
-import { ChooseFiles, Copy, Empty, Problem, confirm, download, say } from "./parts";
+import { confirm } from "./dialog";
+import { ChooseFiles, Copy, Empty, Problem, download, say } from "./parts";
 import { quote } from "./text";
 import { guard } from "./unsaved";
-import { textOf } from "./value";
+import { type Edit, editOf, textOf, valueOf } from "./value";
 import { ValueEditor } from "./value-editor";
 
 const POLL_INTERVAL = 3000;
@@ -30,7 +31,7 @@ interface Open {
 
 interface Draft {
   open: Open;
-  text: string;
+  edit: Edit;
 }
 
 /** What was typed and not saved, by key. */
@@ -47,17 +48,23 @@ function keep(name: string, draft?: Draft) {
 
 /** The key that somebody wanted to create, and that was there. */
 const existing = signal("");
+/** The key whose editor gets the focus as soon as it is shown. */
+const created = signal("");
 
 /** Opens a new key, or the one that has this name. */
 export async function create(name: string) {
   const open = await read(name);
   if (open.index) existing.value = name;
-  else if (!drafts.value.has(name)) keep(name, { open, text: "" });
+  else if (!drafts.value.has(name)) keep(name, { open, edit: editOf("") });
+  created.value = name;
   location.hash = `#/keys/${encodeURIComponent(name)}`;
 }
 
-// As one part: a browser would take `..` in a key for a way to another one.
-const path = (name: string) => `kv/${encodeURIComponent(name)}`;
+/** The name is one part of the path, because a browser would take `..` in a key for a way to another one. */
+function path(name: string): string {
+  if (name === "." || name === "..") throw new Error(`A browser cannot address a key named ${name}. Choose another name.`);
+  return `kv/${encodeURIComponent(name)}`;
+}
 
 async function holder(session: string): Promise<string> {
   const [found]: { Node: string; Name: string }[] = await (await ask(`session/info/${session}`)).json();
@@ -117,31 +124,36 @@ function useKey(name: string, saved: () => void) {
   const clash = useSignal<Open | null>(null);
   const refused = useSignal("");
   const open = drafts.value.get(name)?.open ?? stored.value;
-  const text = drafts.value.get(name)?.text ?? open?.text ?? "";
+  const edit = drafts.value.get(name)?.edit ?? editOf(open?.text ?? "");
 
-  const saving = useRef(false);
-  const type = (next: string) => {
-    if (open) keep(name, next === open.text && open.index && !saving.current && !clash.value ? undefined : { open, text: next });
+  const saving = useSignal(false);
+  const type = (next: Edit) => {
+    if (!open) return;
+    const isUnchanged = valueOf(next, open.text ?? "") === open.text && open.index && !saving.value && !clash.value;
+    keep(name, isUnchanged ? undefined : { open, edit: next });
   };
   const save = async (over: Open) => {
     // A second click would clash with the first.
-    if (saving.current) return;
-    [saving.current, refused.value] = [true, ""];
+    if (saving.value) return;
+    [saving.value, refused.value] = [true, ""];
+    const text = valueOf(edit, open?.text ?? "");
     try {
       // Nothing typed is lost.
       if (!(await write(name, over, text))) return void (clash.value = (await refresh()) ?? (await read(name)));
       const current = await refresh();
       const draft = drafts.value.get(name);
+      const newer = draft && valueOf(draft.edit, open?.text ?? "") !== text ? draft.edit : null;
       [stored.value, clash.value] = [current, null];
       // What was typed meanwhile builds on the new version only if that is the one that was just saved.
       const base = current?.index && current.text === text ? current : { ...over, text };
-      keep(name, draft && draft.text !== text ? { open: base, text: draft.text } : undefined);
-      say(current && current !== base ? "Saved, but the key has changed again since" : "Saved");
+      keep(name, newer ? { open: base, edit: newer } : undefined);
+      if (current && current !== base) say("Saved, but the key has changed again since");
+      else say(newer ? "Saved, except for what you have typed since" : "Saved");
       saved();
     } catch (error) {
       refused.value = `${error instanceof Refused ? "Not saved" : "The value may not have been saved"}: ${(error as Error).message}`;
     } finally {
-      saving.current = false;
+      saving.value = false;
     }
   };
   const drop = () => {
@@ -153,7 +165,7 @@ function useKey(name: string, saved: () => void) {
     drop();
     saved();
   };
-  return { open, stored: stored.value, unread, clash: clash.value, refused: refused.value, text, type, save, drop, uploaded };
+  return { open, stored: stored.value, unread, clash: clash.value, refused: refused.value, saving: saving.value, edit, type, save, drop, uploaded };
 }
 
 function upload(name: string, over: Open, file: File, uploaded: () => Promise<void>) {
@@ -187,10 +199,38 @@ function discard(name: string, open: Open, drop: () => void) {
   confirm({ title: `Discard your changes to ${name}?`, costs: ["Your unsaved changes will be lost."], button: "Discard changes", risk: true, act });
 }
 
+/** Somebody else's version. Replacing it has its own control and a question, so that no second press of Save does it. */
+function Conflict({ name, other, replace, discard }: { name: string; other: Open; replace: () => Promise<void>; discard: () => void }) {
+  const section = useRef<HTMLElement>(null);
+  useEffect(() => {
+    section.current?.focus({ preventScroll: true });
+    section.current?.scrollIntoView();
+  }, [other]);
+  const value = <pre class="log lines" tabIndex={0}>{other.index ? (other.text ?? `${other.bytes.length} bytes of binary data`) : "(the key was deleted)"}</pre>;
+  const ask = () => confirm({ title: `Replace the other version of ${name}?`, costs: ["This version will be lost:"], details: value, button: "Replace it", risk: true, act: replace });
+  return (
+    <section role="alert" id="conflict" class="result" tabIndex={-1} ref={section}>
+      <h2>Not saved: this key was changed while you were editing it</h2>
+      <p class="dim">The other version follows. Your unsaved version is in the editor below it.</p>
+      {value}
+      <div class="tools">
+        <button disabled={!!stale.value} title={stale.value} onClick={ask}>Replace it with my version…</button>
+        <button onClick={discard}>Discard my version…</button>
+      </div>
+    </section>
+  );
+}
+
 export function KeyPage({ name, saved, removed }: { name: string; saved: () => void; removed: () => void }) {
-  const { open, stored, unread, clash, refused, text, type, save, drop, uploaded } = useKey(name, saved);
+  const { open, stored, unread, clash, refused, saving, edit, type, save, drop, uploaded } = useKey(name, saved);
+  useLayoutEffect(() => {
+    if (!open || created.value !== name) return;
+    document.getElementById("value")?.focus();
+    created.value = "";
+  }, [!open, created.value]);
   if (!open) return unread ? <Empty title={`Cannot read ${name}`}>{unread}</Empty> : <p class="dim">Loading {name}…</p>;
-  const isOutdated = stored && stored.index !== (clash ?? open).index;
+  const shown = clash ?? open;
+  const isOutdated = stored && stored.index !== shown.index;
   const typed = drafts.value.has(name);
   return (
     <section class="stack">
@@ -202,30 +242,22 @@ export function KeyPage({ name, saved, removed }: { name: string; saved: () => v
         {isOutdated && <p class="warn" role="status">This key was {stored.index ? "changed" : "deleted"} after the version below. If you save, you see that change before you replace it.</p>}
         {unread && <p class="warn" role="status">The value below may be out of date. {unread}</p>}
       </header>
-      {clash && (
-        <section role="alert">
-          <h2>Not saved: this key was changed while you were editing it</h2>
-          <p class="dim">The other version follows. Your unsaved version is in the editor below it.</p>
-          <pre class="log">{clash.index ? (clash.text ?? `${clash.bytes.length} bytes of binary data`) : "(the key was deleted)"}</pre>
-        </section>
-      )}
+      {clash && <Conflict name={name} other={clash} replace={() => save(clash)} discard={() => discard(name, clash, drop)} />}
       {open.text === null ? (
         <p>{open.bytes.length} bytes of binary data, which cannot be edited here. You can download the value, or upload another one.</p>
       ) : (
-        <ValueEditor text={text} change={type} />
+        <ValueEditor edit={edit} original={open.text} change={type} />
       )}
       <Problem>{refused}</Problem>
       <div class="tools">
         {open.text !== null && (
-          <button class="btn main" disabled={!!stale.value || (!typed && !clash && open.index > 0)} title={stale.value} onClick={() => void save(clash ?? open)}>
-            {clash ? "Save my version" : "Save"}
-          </button>
+          <button class="btn main" disabled={!!stale.value || saving || !!clash || (!typed && open.index > 0)} title={stale.value} onClick={() => void save(open)}>Save</button>
         )}
-        {clash && <button onClick={() => drop()}>Discard my version</button>}
         {typed && !clash && <button onClick={() => discard(name, open, drop)}>Discard…</button>}
         {open.index > 0 && !typed && <button onClick={() => download(name.split("/").findLast(Boolean) ?? "value", [open.bytes])}>Download</button>}
-        {!stale.value && <ChooseFiles label="Upload…" take={([file]) => file && upload(name, clash ?? open, file, uploaded)} />}
-        {open.index > 0 && <button disabled={!!stale.value} title={stale.value} onClick={() => remove(name, open.index, removed)}>Delete…</button>}
+        {!stale.value && <ChooseFiles label="Upload…" take={([file]) => file && upload(name, shown, file, uploaded)} />}
+        {shown.index > 0 && <button disabled={!!stale.value} title={stale.value} onClick={() => remove(name, shown.index, removed)}>Delete…</button>}
+        {saving && <span class="dim" role="status">Saving…</span>}
       </div>
     </section>
   );

@@ -39,7 +39,7 @@ export function Keys({ at }: { at: string }) {
   // Keys that are not saved yet are only here.
   const fresh = [...drafts.value.keys()].filter((name) => !known.includes(name));
   const names = fresh.length ? [...known, ...fresh].sort() : known;
-  const found = names.filter((name) => name.toLowerCase().includes(wanted.value.toLowerCase()));
+  const found = names.filter((name) => name.toLowerCase().includes(wanted.value.trim().toLowerCase()));
   const unlisted = answer.value ? "" : refused.value;
   return (
     <div class="keys">
@@ -55,6 +55,7 @@ export function Keys({ at }: { at: string }) {
             </li>
           ))}
         </ul>
+        {names.length > 0 && !found.length && <p class="dim small">No keys match your search.</p>}
         {found.length > 500 && <p class="dim small">{found.length - 500} more keys are not shown. Search to narrow the list.</p>}
       </nav>
       <Details chosen={at}>

@@ -2,13 +2,13 @@
 import { useSignal } from "@preact/signals";
 import type { JSX } from "preact";
 import { denied, hasToken, logInWith } from "./api";
-import { Copy, Empty, Problem } from "./parts";
+import { Copy, Empty, Problem, Text } from "./parts";
 
 /** A server's own port has a certificate that the browser usually cannot verify. The proxy has the default port. */
 const IS_BEHIND_PROXY = location.port === "";
 
 function findProblem(token: string): string {
-  if (!/^swarmer-(operator|maintainer|deployer|viewer)-[\w-]+$/.test(token)) return "This is not a token for the web UI. An operator creates one with: swarmer token create viewer";
+  if (!/^swarmer-(operator|maintainer|deployer|viewer)-[\w-]+$/.test(token)) return "This is not a token for the web UI. An operator creates one with `swarmer token create viewer`.";
   const isRoot = token.startsWith("swarmer-operator-");
   return isRoot && !IS_BEHIND_PROXY ? "An operator token is accepted only at the address of `swarmer proxy ui`." : "";
 }
@@ -35,9 +35,9 @@ export function Login(): JSX.Element {
   return (
     <main>
       <Empty title="The web UI requires a login">
-        {hasForm && IS_BEHIND_PROXY
-          ? <>Paste the token that an operator has given you. {hasToken && denied.value}</>
-          : <>For operator access, run <Copy text="sudo swarmer ui --code" /> on a node and open the URL that it prints. {denied.value}</>}
+        {hasForm && "Paste the token that an operator has given you. "}
+        {!(hasForm && IS_BEHIND_PROXY) && <>For operator access, run <Copy text="sudo swarmer ui --code" /> on a node and open the URL that it prints. </>}
+        {(hasToken || !IS_BEHIND_PROXY) && <Text>{denied.value}</Text>}
       </Empty>
       {hasForm && <TokenForm />}
     </main>

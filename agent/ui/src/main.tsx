@@ -10,7 +10,8 @@ import { Login } from "./login";
 import { NodePage } from "./node";
 import { Nodes } from "./nodes";
 import { Overview, problems } from "./overview";
-import { Confirm, Empty, said, say } from "./parts";
+import { Confirm } from "./dialog";
+import { Empty, said, say } from "./parts";
 import { ProxyPage } from "./proxy";
 import { RunService } from "./run";
 import { Search, searching } from "./search";
@@ -139,7 +140,7 @@ addEventListener("keydown", (event) => {
 
 effect(() => {
   const seen = status.value;
-  document.title = seen ? [`${seen.stack}:${seen.dc}`, problems()].filter(Boolean).join(": ") : "Swarmer";
+  document.title = seen && !denied.value ? [`${seen.stack}:${seen.dc}`, problems()].filter(Boolean).join(": ") : "Swarmer";
 });
 start();
 render(<Page />, document.body);

@@ -1,18 +1,10 @@
 // One node: what fails on it, what runs on it, and what can be done to it.
-import { type State, OF_CHECK, type Risk, accepting, ago, ask, away, operator, restricted, seesCluster, stale, stateOf, status, useAnswer } from "./api";
+import { type State, type Risk, accepting, ago, ask, describe, hasLeader, operator, seesCluster, silent, stale, stateOn, status, useAnswer } from "./api";
 import { Graphs } from "./graphs";
 import { Log } from "./log";
 import { remove } from "./nodes";
-import { Copy, Empty, Found, Mark, Share, confirm, say } from "./parts";
-import { plain } from "./text";
-
-interface Check {
-  CheckID: string;
-  Name: string;
-  Status: string;
-  Output: string;
-  ServiceName: string;
-}
+import { confirm } from "./dialog";
+import { type Check, CheckOutput, ConditionMark, Copy, Empty, Found, Mark, Share, say } from "./parts";
 
 interface SwarmNode {
   availability: "active" | "pause" | "drain";
@@ -24,14 +16,6 @@ interface SwarmNode {
 
 const fails = (check: Check) => check.Status !== "passing";
 
-/** In the words of the marks. */
-function verdict(checks: Check[]): string {
-  const count = (status: string) => checks.filter(({ Status }) => Status === status).length;
-  const [critical, warning] = [count("critical"), count("warning")];
-  if (critical) return `${critical} of ${checks.length} checks failing`;
-  return warning ? `${warning} of ${checks.length} checks with warnings` : "all checks passing";
-}
-
 /** What Docker says of a task. */
 const TASKS: Record<string, State> = { running: "ok", complete: "ok", failed: "bad", rejected: "bad", orphaned: "gone" };
 
@@ -41,11 +25,8 @@ export function NodePage({ name }: { name: string }) {
   const member = seen?.members.find((one) => one.name === name);
   if (!seen) return null;
   if (!member) return <Empty title={`Node ${name} not found`}>The node was removed or has never joined the cluster. <a href="#/nodes">All nodes</a></Empty>;
-  const failing = checks.value?.filter(fails) ?? [];
-  const own = stateOf(member, seen.findings);
-  const state = own === "ok" && failing.length ? (failing.some(({ Status }) => Status === "critical") ? "bad" : "warn") : own;
   const findings = seen.findings.filter(({ subject, cause }) => subject === name && !cause);
-  const said = away(member) || verdict(checks.value ?? []);
+  const failing = checks.value?.filter(fails).length;
   const { disk_free, disk_size, clock_offset, swarm } = member.report;
   const facts: [string, preact.ComponentChildren][] = [
     ["Role", member.leader ? "server, leader" : member.voter ? "server, voter" : member.role],
@@ -59,7 +40,10 @@ export function NodePage({ name }: { name: string }) {
   return (
     <>
       <header>
-        <div><h1><Mark state={state} /> {name}: {said}</h1></div>
+        <div>
+          <h1><ConditionMark condition={member.condition} /> {name}: {describe(member)}</h1>
+          {!hasLeader.value && <p class="dim">The cluster has no leader, so the checks and tasks below are the last known ones.</p>}
+        </div>
         <div class="acts">
           <a class="btn" href={`#/events/${encodeURIComponent(name)}`}>Events</a>
           {operator && <button disabled={!!stale.value} title={stale.value} onClick={() => void remove(member, `${seen.stack}:${seen.dc}`).catch((error: Error) => say(error.message))}>Remove…</button>}
@@ -71,13 +55,13 @@ export function NodePage({ name }: { name: string }) {
           {seesCluster && <Graphs query={`node=${encodeURIComponent(name)}`} />}
           {seesCluster && <Tasks name={name} />}
           <section class={stale.value ? "stale" : ""}>
-            <div class="head"><h2>Checks</h2></div>
+            <div class="head"><h2>Checks{!!failing && `: ${failing} not passing`}</h2></div>
             <table class="folds">
               <tbody>
                 {[...(checks.value ?? [])].sort((one, other) => Number(fails(other)) - Number(fails(one))).map((check) => (
                   <>
-                    <tr key={check.CheckID}><td><Mark state={OF_CHECK[check.Status] ?? "ok"} /> {check.Name}</td><td>{check.ServiceName && <a href={`#/services/${encodeURIComponent(check.ServiceName)}`}>{check.ServiceName}</a>}</td></tr>
-                    {fails(check) && <tr class="why"><td colSpan={2}><p class="log">{plain(check.Output) || (restricted ? "The output is shown only to operators." : "no output")}</p></td></tr>}
+                    <tr key={check.CheckID}><td><Mark state={stateOn(name, check.Status)} /> {check.Name}</td><td>{check.ServiceName && <a href={`#/services/${encodeURIComponent(check.ServiceName)}`}>{check.ServiceName}</a>}</td></tr>
+                    {fails(check) && <tr class="why"><td colSpan={2}><p class="log"><CheckOutput check={check} /></p></td></tr>}
                   </>
                 ))}
               </tbody>
@@ -123,7 +107,7 @@ function Tasks({ name }: { name: string }) {
       <table class="folds">
         <tbody>
           {tasks.map(({ service, image, state }, at) => (
-            <tr key={service + at}><td><Mark state={TASKS[state] ?? "busy"} /> <a href={`#/services/${encodeURIComponent(service)}`}>{service}</a></td><td class="dim only-wide">{image}</td><td class="dim">{state}</td></tr>
+            <tr key={service + at}><td><Mark state={hasLeader.value && !silent.value.has(name) ? (TASKS[state] ?? "busy") : "gone"} /> <a href={`#/services/${encodeURIComponent(service)}`}>{service}</a></td><td class="dim only-wide">{image}</td><td class="dim">{state}</td></tr>
           ))}
         </tbody>
       </table>

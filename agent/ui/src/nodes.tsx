@@ -1,5 +1,6 @@
-import { type Member, type Risk, accepting, ago, ask, away, leaderless, operator, stale, stateOf, status } from "./api";
-import { Copy, Mark, Share, confirm, say } from "./parts";
+import { type Member, type Risk, accepting, ago, ask, describe, isSilent, leaderless, operator, stale, status } from "./api";
+import { confirm } from "./dialog";
+import { ConditionMark, Copy, Share, say } from "./parts";
 
 interface Price {
   costs: string[];
@@ -17,17 +18,18 @@ export async function remove({ name }: Member, cluster: string) {
 export function Nodes() {
   const seen = status.value;
   if (!seen) return null;
-  const alive = seen.members.filter((member) => member.status === "alive").length;
-  // Who is not alive comes first.
+  const isAlive = (member: Member) => !isSilent(member) && member.condition !== "leaving" && member.condition !== "unknown";
+  const alive = seen.members.filter(isAlive).length;
+  // Who is unreachable comes first.
   const members = [...seen.members].sort(
-    (one, other) => Number(one.status === "alive") - Number(other.status === "alive") || one.name.localeCompare(other.name),
+    (one, other) => Number(isSilent(other)) - Number(isSilent(one)) || one.name.localeCompare(other.name),
   );
   return (
     <>
       <header>
         <div>
           <h1>{leaderless.value ? "The state of the nodes is unknown" : alive === members.length ? `All ${alive} nodes are alive` : `${alive} of ${members.length} nodes are alive`}</h1>
-          {leaderless.value && <p class="dim">There has been no leader for {leaderless.value}. The table shows the last known state.</p>}
+          {leaderless.value && <p class="dim">There has been no leader for {leaderless.value}. {seen.node} can only tell which servers do not answer it.</p>}
         </div>
       </header>
       <section class={stale.value ? "stale" : ""}>
@@ -48,11 +50,11 @@ export function Nodes() {
               const { disk_free, disk_size, clock_offset, swarm } = member.report;
               return (
                 <tr key={member.name}>
-                  <td><Mark state={stateOf(member, seen.findings)} /> <a href={`#/nodes/${encodeURIComponent(member.name)}`}>{member.name}</a></td>
+                  <td><ConditionMark condition={member.condition} /> <a href={`#/nodes/${encodeURIComponent(member.name)}`}>{member.name}</a></td>
                   <td class="dim">{role}</td>
                   <td><Copy text={member.address} /></td>
                   <td class="num" data-of="Instances">{member.services}</td>
-                  {member.status === "alive" ? (
+                  {isAlive(member) ? (
                     <>
                       <td data-of="Disk used"><Share free={disk_free} size={disk_size} /></td>
                       <td class="num dim" data-of="Lease age">{member.lease_age !== null && ago(member.lease_age)}</td>
@@ -62,8 +64,8 @@ export function Nodes() {
                     </>
                   ) : (
                     <td colSpan={5}>
-                      <b>{away(member)}</b>{" "}
-                      {operator && (
+                      <b>{describe(member)}</b>{" "}
+                      {operator && member.condition !== "unknown" && (
                         <button class="btn small" disabled={!!stale.value} title={stale.value} onClick={() => void remove(member, `${seen.stack}:${seen.dc}`).catch((error: Error) => say(error.message))}>
                           Remove…
                         </button>

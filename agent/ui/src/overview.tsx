@@ -1,4 +1,4 @@
-import { type Finding, type Member, hasOwnStacks, isSilent, leaderless, operator, role, stale, stateOf, status, useAnswer } from "./api";
+import { type Finding, MARKS, type Member, hasOwnStacks, isSilent, leaderless, operator, role, stale, status, useAnswer } from "./api";
 import { type Event, Happened, entries } from "./events";
 import { Empty, Found } from "./parts";
 import { ServiceLink } from "./service-cells";
@@ -31,7 +31,6 @@ function heading(list: ServiceList): string {
 
 /** One cell is one node. */
 function Field({ members }: { members: Member[] }) {
-  const findings = status.value?.findings ?? [];
   return (
     <div class="field">
       {["server", "worker"].map((kind) => (
@@ -39,7 +38,7 @@ function Field({ members }: { members: Member[] }) {
           <span class="dim">{kind}s</span>
           <span class="cells">
             {members.filter((member) => member.role === kind).map((member) => (
-              <i key={member.name} class={stateOf(member, findings)} title={member.name} />
+              <i key={member.name} class={MARKS[member.condition]} title={member.name} />
             ))}
           </span>
         </>
@@ -121,7 +120,7 @@ export function Overview() {
           <h1>{title}</h1>
           <p class="dim">
             {leaderless.value
-              ? `There has been no leader for ${leaderless.value}, so this page shows the last known state. DNS and API reads use the same state, and may return instances that have since become unreachable.`
+              ? `There has been no leader for ${leaderless.value}, so the state of the services is unknown. DNS and API reads use the last known state, and may return instances that have since become unreachable.`
               : summary !== title && coverage !== "loading" && rows.length > 0 && `${summary}.`}
           </p>
           {unreported.length > 0 && <Failing services={unreported} />}
@@ -132,7 +131,7 @@ export function Overview() {
         </section>
         {coverage !== "loading" && (
           <section class={stale.value || coverage === "failed" ? "stale" : ""}>
-            <div class="head"><h2>{stacks > 0 && `${count(stacks, "stack")}, `}{count(rows.length, "service")} on {count(members.length, "node")}</h2></div>
+            <div class="head"><h2>{stacks > 0 && `${count(stacks, "stack")}, `}{rows.length || coverage !== "failed" ? count(rows.length, "service") : "Services"} on {count(members.length, "node")}</h2></div>
             {note && <p class="dim">{note}</p>}
             {members.length > TABLE && <Field members={members} />}
             {rows.length > 0 && <ServiceGrid rows={rows} members={members.length > TABLE ? null : members} />}

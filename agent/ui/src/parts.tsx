@@ -2,8 +2,8 @@
 import { type Signal, signal } from "@preact/signals";
 import type { ComponentChildren, VNode } from "preact";
 import { useLayoutEffect, useRef, useState } from "preact/hooks";
-import { type Finding, Refused, type Risk, type State, WORDS, ago, status } from "./api";
-import { guard } from "./unsaved";
+import { type Condition, type Finding, MARKS, type State, WORDS, ago, restricted, status } from "./api";
+import { plain } from "./text";
 
 export const said = signal("");
 let clearing = 0;
@@ -17,6 +17,10 @@ export function say(text: string) {
 
 export function Mark({ state, word = WORDS[state] }: { state: State; word?: string }) {
   return <i class={`m ${state}`} role="img" aria-label={word} />;
+}
+
+export function ConditionMark({ condition }: { condition: Condition }) {
+  return <Mark state={MARKS[condition]} word={condition} />;
 }
 
 /** Text that gets pasted elsewhere. */
@@ -46,7 +50,7 @@ export function ChooseFiles({ label, multiple, take }: { label: string; multiple
 
 /** Why something was not done. */
 export function Problem({ children }: { children: string }) {
-  return children ? <p role="alert"><b class="bad">{children}</b></p> : null;
+  return children ? <p role="alert"><b class="bad"><Text>{children}</Text></b></p> : null;
 }
 
 /** `swarmer …` in backticks is a command to copy. */
@@ -84,133 +88,28 @@ export function Found({ finding }: { finding: Finding }) {
   );
 }
 
-export function Option({ label, checked }: { label: string; checked: Signal<boolean> }) {
+export interface Check {
+  CheckID: string;
+  Name: string;
+  Status: string;
+  Output: string;
+  /** For maintenance, its reason. */
+  Notes?: string;
+  ServiceName: string;
+}
+
+export function CheckOutput({ check: { Output, Notes = "" } }: { check: Check }) {
+  return <>{plain([Notes, Output].filter(Boolean).join("\n")) || (restricted ? "The output is shown only to operators." : "no output")}</>;
+}
+
+export function Option({ label, checked }: { label: ComponentChildren; checked: Signal<boolean> }) {
   return <label class="option"><input type="checkbox" checked={checked.value} onChange={(event) => (checked.value = event.currentTarget.checked)} />{label}</label>;
-}
-
-/** An act, and what it costs, before it happens. */
-export interface Question {
-  title: string;
-  costs: string[];
-  /** Repeats the act. */
-  button: string;
-  /** It can't be undone. */
-  risk?: boolean;
-  /** What to ask for with it. */
-  field?: { label: string; value: string };
-  /** The risks that are known before the question is asked. */
-  risks?: Risk[];
-  /** Gets the field's value before the act. It returns the risks that the operator must accept, or throws a refusal. */
-  check?: (value: string) => Promise<Risk[]>;
-  /** Gets the field's value. If the server refuses further risks, the dialog shows them, and the act can be repeated. */
-  act: (value: string, accepted: Risk[]) => Promise<unknown>;
-  /** Returns the question about the present plan, after the server has refused an outdated one. */
-  renew?: () => Promise<Question>;
-}
-
-export const PLAN_CHANGED = "Nothing was changed, because the plan has changed since it was shown. Review the new plan.";
-
-const asked = signal<Question | null>(null);
-const refused = signal("");
-const typed = signal("");
-/** The risks of the act with the typed value. */
-const risks = signal<Risk[]>([]);
-const accepted = signal(false);
-guard(() => !!asked.value?.field && typed.value !== asked.value.field.value);
-// A question is about the page on which it was asked.
-addEventListener("hashchange", () => (asked.value = null));
-
-function setTyped(value: string) {
-  [typed.value, refused.value, risks.value, accepted.value] = [value, "", asked.value?.risks ?? [], false];
-}
-
-export function confirm(question: Question) {
-  asked.value = question;
-  setTyped(question.field?.value ?? "");
-}
-
-/** Runs the question's check, and shows the risks that the operator has not accepted yet. */
-async function mayAct(question: Question, value: string): Promise<boolean> {
-  const found = (await question.check?.(value)) ?? [];
-  // The operator may have cancelled, or typed another value, while the check ran.
-  if (asked.value !== question || typed.value.trim() !== value) return false;
-  if (!found.every(isShown)) showRisks(found);
-  return accepted.value || !risks.value.length;
-}
-
-const isShown = ({ what }: Risk) => risks.value.some((risk) => risk.what === what);
-
-function showRisks(found: Risk[]) {
-  [refused.value, risks.value, accepted.value] = ["", [...risks.value, ...found.filter((risk) => !isShown(risk))], false];
-}
-
-/** Shows why the act has failed, and what the operator can confirm instead. */
-async function showFailure(question: Question, error: Error) {
-  const isOutdated = error instanceof Refused && error.code === "plan_changed";
-  const renewed = isOutdated ? await question.renew?.().catch(() => undefined) : undefined;
-  if (asked.value !== question) return;
-  if (error instanceof Refused && error.risks.length) return showRisks(error.risks);
-  if (renewed) confirm(renewed);
-  refused.value = renewed ? PLAN_CHANGED : error.message;
-}
-
-/** All risks of an act, with one answer for them. */
-export function Risks({ all, accepted }: { all: Risk[]; accepted: Signal<boolean> }) {
-  if (!all.length) return null;
-  return (
-    <>
-      <ul class="pre" role="alert">{all.map(({ what }) => <li key={what}><Mark state="bad" /><span>{what}</span></li>)}</ul>
-      <Option label={all.length === 1 ? "I accept the risk" : "I accept the risks"} checked={accepted} />
-    </>
-  );
-}
-
-/** Once closed, a dialog gives the focus back. */
-export function open(dialog: HTMLDialogElement | null) {
-  if (dialog && !dialog.open) dialog.showModal();
-}
-
-export function Confirm() {
-  const dialog = useRef<HTMLDialogElement>(null);
-  const acting = useRef<Question | null>(null);
-  const question = asked.value;
-  useLayoutEffect(() => open(dialog.current), [question]);
-  if (!question) return null;
-  const { title, costs, field, button, risk, act } = question;
-  const close = () => dialog.current?.close();
-  const go = async () => {
-    // A second click must not do it again: two rollbacks are none.
-    if (acting.current === question) return;
-    acting.current = question;
-    const value = typed.value.trim();
-    try {
-      if (await mayAct(question, value)) await act(value, risks.value).then(() => asked.value === question && close());
-    } catch (error) {
-      await showFailure(question, error as Error);
-    }
-    acting.current = null;
-  };
-  return (
-    <dialog aria-label={title} ref={dialog} onClose={() => (asked.value = null)}>
-      <h2>{title}</h2>
-      <ul>
-        {costs.map((cost) => <li key={cost}><Mark state="warn" /><span>{cost}</span></li>)}
-      </ul>
-      {field && <input aria-label={field.label} value={typed.value} onInput={(event) => setTyped(event.currentTarget.value)} onKeyDown={(event) => event.key === "Enter" && void go()} />}
-      <Risks all={risks.value} accepted={accepted} />
-      <Problem>{refused.value}</Problem>
-      <footer>
-        <button onClick={close}>Cancel</button>
-        <button class={risk || risks.value.length ? "btn risk" : "btn main"} disabled={risks.value.length > 0 && !accepted.value} onClick={() => void go()}>{button}</button>
-      </footer>
-    </dialog>
-  );
 }
 
 /** Moves the view and the keyboard's focus to the details of the chosen item. */
 export function reveal(): void {
   const details = document.getElementById("details");
-  details?.focus({ preventScroll: true });
+  if (!details?.contains(document.activeElement)) details?.focus({ preventScroll: true });
   details?.scrollIntoView();
 }
 

@@ -1,7 +1,8 @@
 // The way in from outside: which names lead to which service, and until when their certificates hold.
 import { ago, now, seesCluster, stale, status, useAnswer } from "./api";
 import { Copy, Empty, ForOperators, Mark } from "./parts";
-import { type ServiceList, urlProblem, useServiceList } from "./service-rows";
+import { UrlState } from "./service-cells";
+import { type ServiceList, useServiceList } from "./service-rows";
 
 interface Site {
   Service: string;
@@ -10,7 +11,6 @@ interface Site {
   /** Names that lead to the first place. */
   Redirects: string[];
   Closed: boolean;
-  Stopped: boolean;
 }
 
 interface Certificate {
@@ -40,13 +40,10 @@ function until(certificate?: Certificate) {
   return <span class={left(certificate) < SOON ? "warn" : "dim"}>expires in {ago(left(certificate))}</span>;
 }
 
-function state({ Service, Closed, Stopped }: Site, place: string, list: ServiceList) {
+function state({ Closed }: Site, place: string, { rows }: ServiceList) {
   if (Closed) return <><Mark state="bad" word="failing" /> blocked by an invalid label</>;
-  if (Stopped) return <><Mark state="gone" word="stopped" /> scaled to 0 replicas</>;
-  const row = list.rows.find(({ swarm }) => swarm?.name === Service) ?? list.rows.find(({ catalogNames }) => catalogNames.includes(Service));
-  const problem = urlProblem(host(place), row, list);
-  if (problem) return <><Mark state={problem.mark} word={problem.text} /> {problem.text}</>;
-  return <><Mark state="ok" word="healthy" /> active</>;
+  const health = rows.flatMap(({ urls }) => urls).find(({ url }) => url === `https://${place}`);
+  return <UrlState health={health ?? { url: place, condition: "unknown", reason: null, since: null }} />;
 }
 
 export function ProxyPage() {

@@ -1,11 +1,12 @@
 // Everything that has a name, from every page and with the keyboard alone.
 import { signal, useSignal } from "@preact/signals";
 import { useEffect, useLayoutEffect, useMemo, useRef } from "preact/hooks";
-import { type State, away, restricted, seesCluster, seesSwarm, stateOf, status, useAnswer } from "./api";
+import { MARKS, type State, describe, restricted, seesCluster, seesSwarm, status, useAnswer } from "./api";
 import { drafts } from "./key";
 import { type Image, nameOf } from "./images";
-import { Mark, open } from "./parts";
-import { HEALTH_MARKS, type ServiceRow, useServiceList } from "./service-rows";
+import { open } from "./dialog";
+import { Mark } from "./parts";
+import { type ServiceRow, useServiceList } from "./service-rows";
 
 interface Hit {
   kind: string;
@@ -37,12 +38,12 @@ function find(all: Hit[], wanted: string): Hit[] {
 }
 
 function hitsOf(pages: Hit[], rows: ServiceRow[], stacks: string[], keys: string[], images: Image[]): Hit[] {
-  const { members = [], findings = [] } = status.value ?? {};
+  const { members = [] } = status.value ?? {};
   return [
     ...pages,
-    ...members.map((member) => ({ kind: "node", name: member.name, said: away(member) || member.address, state: stateOf(member, findings), also: member.address, to: link("nodes", member.name) })),
+    ...members.map((member) => ({ kind: "node", name: member.name, said: member.condition === "healthy" ? member.address : describe(member), state: MARKS[member.condition], also: member.address, to: link("nodes", member.name) })),
     ...rows.map(({ name, catalogNames, health, healthy, wanted }) => (
-      { kind: "service", name, said: healthy < wanted || health === "healthy" ? `${healthy} of ${wanted}` : health, state: HEALTH_MARKS[health], also: catalogNames.join(" "), to: link("services", name) }
+      { kind: "service", name, said: (healthy < wanted && health !== "unknown") || health === "healthy" ? `${healthy} of ${wanted}` : health, state: MARKS[health], also: catalogNames.join(" "), to: link("services", name) }
     )),
     ...stacks.map((name) => ({ kind: "stack", name, to: link("stacks", name) })),
     ...keys.map((name) => ({ kind: "key", name, to: link("keys", name) })),
@@ -101,7 +102,7 @@ export function Search({ pages }: { pages: Hit[] }) {
     } else if (event.key === "Enter") {
       event.preventDefault();
       go(shown[at]);
-    } else if (!types && event.key.length === 1 && !event.ctrlKey && !event.metaKey) field.current?.focus();
+    } else if (!types && (event.key.length === 1 || event.key === "Backspace") && !event.ctrlKey && !event.metaKey) field.current?.focus();
   };
   const type = (text: string) => ([wanted.value, chosen.value] = [text, ""]);
   return (

@@ -1,7 +1,9 @@
 // The table cells that the overview and the list of services share.
 import type { JSX } from "preact";
-import { Mark } from "./parts";
-import type { Replica, ServiceRow } from "./service-rows";
+import { ago } from "./api";
+import { ConditionMark, Mark } from "./parts";
+import { type Replica, type ServiceRow, healthWord } from "./service-rows";
+import type { UrlHealth } from "./swarm";
 
 /** More marks than this do not fit into a row. */
 const MAX_MARKS = 60;
@@ -20,9 +22,10 @@ export function ReplicaMarks({ replicas }: { replicas: Replica[] }): JSX.Element
 }
 
 /** The number of healthy replicas, or a word where the number would mislead. */
-export function HealthyCount({ row: { health, healthy, wanted, reason } }: { row: ServiceRow }): JSX.Element {
-  if (health === "healthy") return <>{wanted}</>;
-  if (health === "completed" || health === "stopped" || health === "scheduled") return <span class="dim">{health}</span>;
+export function HealthyCount({ row }: { row: ServiceRow }): JSX.Element {
+  const { health, healthy, wanted, reason } = row;
+  if (health === "healthy") return <>{healthy < wanted ? `${healthy} of ${wanted}` : wanted}</>;
+  if (health !== "failing" && health !== "starting") return <span class="dim">{healthWord(row)}</span>;
   // A service that crashes repeatedly has all its replicas for a moment after each restart.
   const text = healthy < wanted ? `${healthy} of ${wanted}` : health;
   if (health === "starting") return <span class="busy" title={reason}>{text}</span>;
@@ -38,3 +41,9 @@ export function Urls({ urls, most = Infinity }: { urls: string[]; most?: number 
     </>
   );
 }
+
+export function UrlState({ health: { condition, reason, since } }: { health: UrlHealth }): JSX.Element {
+  return <><ConditionMark condition={condition} /> {condition}{!!since && ` for ${ago(since)}`}{reason && `: ${reason}`}</>;
+}
+
+export const urlsOf = (rows: ServiceRow[]): string[] => [...new Set(rows.flatMap(({ urls }) => urls.map(({ url }) => url)))];

@@ -1,9 +1,9 @@
 // The overview's table: each stack with its services, and the nodes on which their replicas run.
 import type { JSX } from "preact";
-import { type Member, stateOf, status, useAnswer } from "./api";
+import { type Member, isSilent, useAnswer } from "./api";
 import { type DeployEntry, LastDeploy } from "./deploy-result";
-import { Mark, Rows } from "./parts";
-import { HealthyCount, ReplicaMarks, ServiceLink, Urls } from "./service-cells";
+import { ConditionMark, Rows } from "./parts";
+import { HealthyCount, ReplicaMarks, ServiceLink, Urls, urlsOf } from "./service-cells";
 import type { ServiceRow } from "./service-rows";
 
 interface Group {
@@ -28,19 +28,18 @@ function groupByStack(rows: ServiceRow[]): Group[] {
 
 /** A narrow table shortens `worker-5` to `w5`. */
 function NodeHeader({ member }: { member: Member }): JSX.Element {
-  const { name } = member;
+  const { name, condition } = member;
   const [, first, middle, last] = /^(.)(.*?)(\d*)$/.exec(name) ?? [];
-  const state = stateOf(member, status.value?.findings ?? []);
   return (
-    <th scope="col" class={state === "gone" ? "out" : ""}>
-      {state !== "ok" && <Mark state={state} />}
+    <th scope="col" class={isSilent(member) ? "out" : ""}>
+      {condition !== "healthy" && <ConditionMark condition={condition} />}
       <a href={`#/nodes/${encodeURIComponent(name)}`} title={name}>{first}{last ? <span class="mid">{middle}</span> : middle}{last}</a>
     </th>
   );
 }
 
 function GroupRow({ group: { title, stack, rows }, columns, newest }: { group: Group; columns: number; newest?: DeployEntry | null }): JSX.Element {
-  const urls = stack ? [...new Set(rows.flatMap(({ swarm }) => swarm?.urls ?? []))] : [];
+  const urls = stack ? urlsOf(rows) : [];
   return (
     <tr class="group">
       <th colSpan={columns}>
@@ -62,7 +61,7 @@ function ServiceLine({ row, members, indented }: { row: ServiceRow; members: Mem
       <th scope="row" class={indented ? "indented" : ""}><ServiceLink name={name} label={label} /></th>
       {members?.map((member) => {
         const here = replicas.filter(({ node }) => node === member.name);
-        return <td key={member.name} class={`${member.status === "alive" ? "" : "out"} ${here.length ? "" : "none"}`}><ReplicaMarks replicas={here} /></td>;
+        return <td key={member.name} class={`${isSilent(member) ? "out" : ""} ${here.length ? "" : "none"}`}><ReplicaMarks replicas={here} /></td>;
       }) ?? <td><ReplicaMarks replicas={replicas} /></td>}
       <td class="num"><HealthyCount row={row} /></td>
     </tr>

@@ -1,7 +1,7 @@
 // Joins the Swarm's services with the catalog into one list, which the overview, the service pages and the search share.
 import { useMemo } from "preact/hooks";
-import { type Finding, type Service, type State, catalogLoaded, seesSwarm, services, silent, stateOn, status } from "./api";
-import { type Health, type SwarmService, useSwarm } from "./swarm";
+import { type Finding, type Health, MARKS, type Service, type State, catalogLoaded, hasLeader, seesSwarm, services, silent, stateOn, status } from "./api";
+import { type SwarmService, type UrlHealth, useSwarm } from "./swarm";
 
 /** A replica or a catalog instance. The node is empty if the replica has no node yet. */
 export interface Replica {
@@ -18,7 +18,9 @@ export interface ServiceRow {
   swarm?: SwarmService;
   /** The names under which the service is registered in the catalog. */
   catalogNames: string[];
+  /** As the server states it, or `unknown` if its statement is outdated. */
   health: Health;
+  urls: UrlHealth[];
   /** Why the service is not healthy. */
   reason: string;
   replicas: Replica[];
@@ -35,18 +37,15 @@ export interface ServiceList {
   note: string;
 }
 
-export const HEALTH_MARKS: Record<Health, State> = { healthy: "ok", starting: "busy", failing: "bad", completed: "ok", stopped: "todo", scheduled: "ok" };
-
 const isUp = ({ state }: Replica): boolean => state === "ok" || state === "warn";
 const countState = (replicas: Replica[], wanted: State): number => replicas.filter(({ state }) => state === wanted).length;
 const instancesOf = ({ instances }: Service): Replica[] => instances.map(([node, check]) => ({ node, state: stateOn(node, check) }));
 
 function catalogRow(service: Service): ServiceRow {
-  const { name } = service;
+  const { name, health } = service;
   const replicas = instancesOf(service);
   const healthy = replicas.filter(isUp).length;
-  const health = healthy < replicas.length ? "failing" : "healthy";
-  return { key: `catalog/${name}`, name, stack: null, catalogNames: [name], health, reason: "", replicas, healthy, wanted: replicas.length };
+  return { key: `catalog/${name}`, name, stack: null, catalogNames: [name], health, urls: [], reason: "", replicas, healthy, wanted: replicas.length };
 }
 
 /** The catalog's instances, and one replica for each further node on which the Swarm runs a task. */
@@ -60,23 +59,11 @@ function placedReplicas(nodes: string[], instances: Replica[]): Replica[] {
   return [...instances, ...unregistered.map((node) => ({ node, state: stateOn(node, "passing") }))];
 }
 
-/** The server's verdict counts, unless the catalog knows of a failing check or an unreachable node that Swarm does not. */
 function swarmRow(swarm: SwarmService, registered: Service[]): ServiceRow {
-  const { name, available, desired, ended, errors, nodes } = swarm;
+  const { name, available, desired, ended, errors, nodes, health } = swarm;
   // Each published port is a catalog service of its own. The port with the most failing checks represents the replicas.
   const [instances = []] = registered.map(instancesOf).sort((one, other) => countState(other, "bad") - countState(one, "bad"));
-  const failingChecks = countState(instances, "bad");
-  const unreachable = nodes.filter((node) => silent.value.has(node));
-  const reachable = Math.max(0, Math.min(available - unreachable.length, desired));
-  const up = failingChecks ? Math.min(reachable, instances.filter(isUp).length) : reachable;
-
-  let [health, reason] = [swarm.health, swarm.reason ?? ""];
-  if (health !== "failing" && failingChecks) {
-    [health, reason] = ["failing", `${failingChecks === 1 ? "1 instance fails its" : `${failingChecks} instances fail their`} health checks`];
-  } else if (health === "healthy" && unreachable.length && up < desired) {
-    [health, reason] = ["failing", `node ${unreachable[0]} is unreachable`];
-  }
-
+  const up = Math.min(available, desired, countState(instances, "bad") ? instances.filter(isUp).length : Infinity);
   const placed = placedReplicas(nodes, instances);
   // The server names each node once, so the nodes of further replicas are known only if there is just one node.
   const unplaced = Array.from({ length: Math.max(0, up - placed.filter(isUp).length) }, (): Replica => ({ node: nodes.length === 1 ? (nodes[0] ?? "") : "", state: "ok" }));
@@ -91,11 +78,18 @@ function swarmRow(swarm: SwarmService, registered: Service[]): ServiceRow {
     swarm,
     catalogNames: registered.map((service) => service.name),
     health,
-    reason,
+    urls: swarm.url_health,
+    reason: swarm.reason ?? "",
     replicas: [...placed, ...unplaced, ...missing],
     healthy: up + ended,
     wanted: desired + ended,
   };
+}
+
+/** What remains of a row when nobody can tell whether it is still true. */
+function outdated(row: ServiceRow): ServiceRow {
+  const urls = row.urls.map(({ url }): UrlHealth => ({ url, condition: "unknown", reason: null, since: null }));
+  return { ...row, health: "unknown", reason: "", urls, replicas: row.replicas.map(({ node }) => ({ node, state: "gone" })) };
 }
 
 function joinServices(catalog: Service[], swarm: SwarmService[]): ServiceRow[] {
@@ -121,14 +115,18 @@ function joinServices(catalog: Service[], swarm: SwarmService[]): ServiceRow[] {
 /** Polls the Swarm's services while the calling component is shown. */
 export function useServiceList(): ServiceList {
   const { answer, refused, refusedWith } = useSwarm();
-  const rows = useMemo(() => joinServices(services.value, answer.value ?? []), [services.value, answer.value, silent.value]);
-  const hasSwarm = answer.value !== null || status.value?.members.some(({ report }) => (report.engine_role ?? "off") !== "off");
+  const rows = useMemo(() => {
+    const joined = joinServices(services.value, answer.value ?? []);
+    return joined.map((row) => (!hasLeader.value || (row.swarm && refused.value) ? outdated(row) : row));
+  }, [services.value, answer.value, silent.value, hasLeader.value, refused.value]);
+  // Without a leader, the nodes have no reports that would show whether there is a Swarm.
+  const hasSwarm = answer.value !== null || !hasLeader.value || status.value?.members.some(({ report }) => (report.engine_role ?? "off") !== "off");
   if (!catalogLoaded.value) return { rows, coverage: "loading", note: "" };
   if (seesSwarm && !answer.value && !refused.value) return { rows, coverage: "loading", note: "" };
   if (!hasSwarm || (seesSwarm && !refused.value)) return { rows, coverage: "complete", note: "" };
   if (!seesSwarm) return { rows, coverage: "partial", note: "Only registered services are listed. Stacks and the Swarm's other services require operator access." };
-  // A node that does not manage the Swarm answers with status 400.
-  if (refusedWith.value === 400) return { rows, coverage: "partial", note: `Only registered services are listed: ${refused.value}` };
+  // A node that does not manage the Swarm answers with status 400, and so does one whose Swarm has no leader.
+  if (refusedWith.value === 400 && hasLeader.value && !answer.value) return { rows, coverage: "partial", note: `Only registered services are listed: ${refused.value}` };
   return { rows, coverage: "failed", note: `Cannot load the Swarm's services: ${refused.value}` };
 }
 
@@ -137,6 +135,7 @@ export function summarize({ rows, coverage }: ServiceList): string {
   const count = (wanted: Health): number => rows.filter(({ health }) => health === wanted).length;
   const share = (number: number, state: string): string => `${number} of ${rows.length} ${rows.length === 1 ? "service" : "services"} ${number === 1 ? "is" : "are"} ${state}`;
   if (coverage === "loading") return "Loading services…";
+  if (!hasLeader.value) return "The state of the services is unknown";
   if (coverage === "failed") return "The state of the Swarm's services is unknown";
   if (count("failing")) return share(count("failing"), "failing");
   if (count("starting")) return share(count("starting"), "starting");
@@ -146,23 +145,14 @@ export function summarize({ rows, coverage }: ServiceList): string {
   return rows.length === 1 ? "1 service is healthy" : `All ${rows.length} services are healthy`;
 }
 
-export const isAbout = ({ subject }: Finding, names: string[]): boolean => subject.split(" ").some((word) => names.includes(word));
+/** The word for a service's health. */
+export const healthWord = ({ health, swarm }: ServiceRow): string => (health === "stopped" && swarm?.paused ? "paused" : health);
 
-/** Why visitors of a host name may get no answer from its service. Returns null if the URL is healthy. */
-export function urlProblem(host: string, row: ServiceRow | undefined, { coverage }: ServiceList): { mark: State; text: string } | null {
-  if (!row || coverage === "failed" || coverage === "loading") return { mark: "gone", text: "unknown" };
-  if (row.health !== "healthy" && row.health !== "completed" && row.health !== "scheduled") return { mark: HEALTH_MARKS[row.health], text: row.health };
-  if (row.swarm?.available === 0) return { mark: "bad", text: "no replica is available" };
-  // A volume can have the same name as a service.
-  const findings = status.value?.findings.filter(({ subject }) => !subject.split(" ").includes("volume")) ?? [];
-  const failure = findings.find((one) => one.severity === "fails" && isAbout(one, [host, row.name, ...row.catalogNames]));
-  const finding = failure ?? findings.find((one) => isAbout(one, [host]));
-  return finding ? { mark: failure ? "bad" : "warn", text: finding.problem } : null;
-}
+export const isAbout = ({ subject }: Finding, names: string[]): boolean => subject.split(" ").some((word) => names.includes(word));
 
 /** The mark for what `summarize` says. */
 export function markOf({ rows, coverage }: ServiceList): State {
-  if (coverage !== "complete") return "gone";
+  if (coverage !== "complete" || !hasLeader.value) return "gone";
   const worst = (["failing", "starting", "stopped"] as const).find((health) => rows.some((row) => row.health === health));
-  return HEALTH_MARKS[worst ?? "healthy"];
+  return MARKS[worst ?? "healthy"];
 }

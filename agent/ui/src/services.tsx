@@ -1,22 +1,15 @@
 import { useSignal } from "@preact/signals";
 import { useEffect } from "preact/hooks";
-import { ask, maintains, operator, restricted, seesCluster, seesSwarm, services, stale, stateOn, status, useAnswer } from "./api";
+import { ago, ask, maintains, operator, seesCluster, seesSwarm, services, stale, stateOn, status, useAnswer } from "./api";
 import type { DeployEntry } from "./deploy-result";
 import { Graphs } from "./graphs";
 import { JobRuns } from "./jobs";
 import { Log, usePeriod } from "./log";
-import { Copy, Empty, Mark, Rows } from "./parts";
-import { HealthyCount, ReplicaMarks, ServiceLink, Urls } from "./service-cells";
-import { type ServiceRow, summarize, useServiceList } from "./service-rows";
-import { Acts, AsCompose, UPDATE_STATES, withoutDigest } from "./swarm";
+import { type Check, CheckOutput, Copy, Empty, Mark, Rows, Text } from "./parts";
+import { HealthyCount, ReplicaMarks, ServiceLink, UrlState, Urls } from "./service-cells";
+import { type ServiceRow, healthWord, summarize, useServiceList } from "./service-rows";
+import { Acts, AsCompose, describeUpdate, withoutDigest } from "./swarm";
 import { Tasks } from "./tasks";
-import { plain } from "./text";
-
-interface Check {
-  Name: string;
-  Status: string;
-  Output: string;
-}
 
 interface Instance {
   Node: { Node: string; Address: string };
@@ -30,7 +23,7 @@ export function Services() {
   const wanted = useSignal("");
   const list = useServiceList();
   const all = list.rows;
-  const fits = ({ name, catalogNames, swarm }: ServiceRow) => `${name} ${catalogNames.join(" ")} ${swarm?.image ?? ""}`.toLowerCase().includes(wanted.value.toLowerCase());
+  const fits = ({ name, catalogNames, swarm }: ServiceRow) => `${name} ${catalogNames.join(" ")} ${swarm?.image ?? ""}`.toLowerCase().includes(wanted.value.trim().toLowerCase());
   const found = all.filter(fits);
   return (
     <>
@@ -64,14 +57,17 @@ export function Services() {
             )}
           />
         </table>
+        {all.length > 0 && !found.length && <p class="dim">No services match your search.</p>}
       </section>
     </>
   );
 }
 
-function title({ name, swarm, health, healthy, wanted }: ServiceRow): string {
+function title(row: ServiceRow): string {
+  const { name, swarm, health, healthy, wanted } = row;
+  if (health === "unknown") return `The state of ${name} is unknown`;
   if (health === "completed") return `${name} completed successfully`;
-  if (health === "stopped" || (health !== "healthy" && healthy >= wanted)) return `${name} is ${health}`;
+  if (health === "stopped" || (health !== "healthy" && healthy >= wanted)) return `${name} is ${healthWord(row)}`;
   return `${name}: ${healthy} of ${wanted} ${swarm ? "replicas" : "instances"} healthy`;
 }
 
@@ -80,7 +76,7 @@ export function ServicePage({ name }: { name: string }) {
   if (coverage === "loading") return <p class="dim">Loading {name}…</p>;
   const row = rows.find((one) => one.swarm?.name === name) ?? rows.find((one) => one.catalogNames.includes(name)) ?? rows.find((one) => one.swarm?.schedule && name.startsWith(`${one.name}-run-`));
   if (!row) {
-    return <Empty title={`Service ${name} not found`}>{note || "No service has this name."} <a href="#/services">All services</a></Empty>;
+    return <Empty title={coverage === "failed" ? `The state of ${name} is unknown` : `Service ${name} not found`}>{note || "No service has this name."} <a href="#/services">All services</a></Empty>;
   }
   const { swarm: runs, stack, health, reason } = row;
   return (
@@ -88,14 +84,14 @@ export function ServicePage({ name }: { name: string }) {
       <header>
         <div>
           <h1>{title(row)}</h1>
-          {reason && health !== "scheduled" && <p><span class={health === "failing" ? "bad" : ""}>{reason}</span></p>}
+          {reason && health !== "scheduled" && <p><span class={health === "failing" ? "bad" : ""}><Text>{reason}</Text></span>{!!runs?.since && <> <time class="dim">for {ago(runs.since)}</time></>}</p>}
           {coverage === "failed" && <p role="status"><span class="warn">{note}</span></p>}
-          {runs && <p class="dim"><Copy dim text={withoutDigest(runs.image)} />{runs.update && ` ${UPDATE_STATES[runs.update] ?? runs.update}`} <AsCompose service={runs} /></p>}
+          {runs && <p class="dim"><Copy dim text={withoutDigest(runs.image)} />{runs.update && ` ${describeUpdate(runs.update)}`} <AsCompose service={runs} /></p>}
           {runs && (
             <p class="facts">
               {stack && <span>Stack <a href={`#/stacks/${encodeURIComponent(stack)}`}>{stack}</a></span>}
               {!!runs.restarts && <span>{runs.restarts} failed {runs.restarts === 1 ? "task" : "tasks"} in this version</span>}
-              {!!runs.urls.length && <span><Urls urls={runs.urls} /></span>}
+              {row.urls.map((one) => <span key={one.url}><Urls urls={[one.url]} /> <UrlState health={one} /></span>)}
             </p>
           )}
         </div>
@@ -149,7 +145,7 @@ function Registered({ name, titled }: { name: string; titled: boolean }) {
                 </tr>
                 {Checks.filter((check) => check.Status !== "passing").map((check) => (
                   <tr class="why" key={check.Name}>
-                    <td colSpan={3}><p class="log"><span class="dim">{check.Name}</span><br />{plain(check.Output) || (restricted ? "The output is shown only to operators." : "no output")}</p></td>
+                    <td colSpan={3}><p class="log"><span class="dim">{check.Name}</span><br /><CheckOutput check={check} /></p></td>
                   </tr>
                 ))}
               </>

@@ -2,31 +2,35 @@
 import { useSignal } from "@preact/signals";
 import { Fragment, type JSX } from "preact";
 import { ago, ask, now, operator, stale, status } from "./api";
-import { type Plan, confirming, risksOf } from "./deploy";
 import { type DeployEntry, ResultDetails, ResultMark, labelOf } from "./deploy-result";
-import { Copy, type Question, confirm, say } from "./parts";
+import { type Question, confirm } from "./dialog";
+import { Copy, say } from "./parts";
+import { type Plan, PlannedChanges, checksOf, confirming, risksOf } from "./plan";
 import { quote } from "./text";
 
 const LISTED = 5;
 
-async function rollbackQuestion(stack: string, number: number): Promise<Question> {
+/** `isPending`: the newest deploy is in progress, and a rollback ends it even if no service changes. */
+async function rollbackQuestion(stack: string, number: number, isPending: boolean): Promise<Question> {
   const put = (query: string): Promise<Response> => ask(`swarmer/stacks/${encodeURIComponent(stack)}?${query}`, { method: "PUT", body: "{}" });
   const plan: Plan = await (await put(`dry_run&back=${number}`)).json();
-  const changed = plan.services.filter(({ act }) => act !== "keep");
-  const changes = changed.map(({ name, changes, how }) => `${name}: ${changes.map(({ key, from, to }) => `${key.join(".")} ${from ?? ""} → ${to ?? ""}; `).join("")}${how}`);
+  const changes = isPending || plan.made.length > 0 || plan.services.some(({ act }) => act !== "keep" && act !== "leave");
+  const fails = plan.problems.some(({ fails }) => fails);
   return {
     title: `Roll back ${stack} to deploy ${number} on ${status.value?.stack}:${status.value?.dc}?`,
-    costs: [...changes, ...plan.problems.filter(({ risk }) => !risk).map(({ what }) => what)],
+    costs: [],
+    details: <><PlannedChanges plan={plan} stack={stack} /><ul class="pre">{checksOf(plan)}</ul></>,
+    obstacle: fails ? "This rollback is not possible." : changes ? "" : "This rollback would change nothing.",
     risks: risksOf(plan),
     button: `Roll back to deploy ${number}`,
     act: (_, accepted) => put(confirming(`detach&back=${number}`, plan, accepted)),
-    renew: () => rollbackQuestion(stack, number),
+    renew: () => rollbackQuestion(stack, number, isPending),
   };
 }
 
-async function rollBack(stack: string, number: number): Promise<void> {
+async function rollBack(stack: string, number: number, isPending: boolean): Promise<void> {
   const page = location.hash;
-  const question = await rollbackQuestion(stack, number);
+  const question = await rollbackQuestion(stack, number, isPending);
   if (location.hash === page) confirm(question);
 }
 
@@ -52,7 +56,7 @@ export function StackDeploys({ stack, deploys }: { stack: string; deploys: Deplo
                   <td><div><ResultMark deploy={deploy} /> Deploy {number} {labelOf(deploy).text}</div><div class="dim">{ago(Math.max(1000, now.value - time))} ago, by {by}</div></td>
                   <td>{back_to !== null && `rollback to deploy ${back_to}`} {changes.map((change) => <div key={change} title={change}>{change.replace(/ image: [^,]+/, " new image")}</div>)}</td>
                   <td class="num">
-                    {operator && index > 0 && <button class="btn small" disabled={!!stale.value} title={stale.value} aria-label={`Roll back to deploy ${number}`} onClick={() => void rollBack(stack, number).catch((error: Error) => say(error.message))}>Roll back…</button>}
+                    {operator && index > 0 && <button class="btn small" disabled={!!stale.value} title={stale.value} aria-label={`Roll back to deploy ${number}`} onClick={() => void rollBack(stack, number, deploys[0]?.result === "in_progress").catch((error: Error) => say(error.message))}>Roll back…</button>}
                   </td>
                 </tr>
                 <tr class="why"><td colSpan={4}><ResultDetails deploy={deploy} history={deploys} /></td></tr>

@@ -6,19 +6,14 @@ import { type DeployEntry, LastDeploy, PollFailure } from "./deploy-result";
 import { Graphs } from "./graphs";
 import { type Job, LastResult } from "./jobs";
 import { Log, usePeriod } from "./log";
-import { Empty, ForOperators, Found, Mark } from "./parts";
-import { HealthyCount, ReplicaMarks, ServiceLink, Urls } from "./service-cells";
-import { type ServiceList, type ServiceRow, isAbout, summarize, urlProblem, useServiceList } from "./service-rows";
+import { Empty, ForOperators, Found } from "./parts";
+import { HealthyCount, ReplicaMarks, ServiceLink, UrlState, Urls } from "./service-cells";
+import { type ServiceRow, isAbout, summarize, useServiceList } from "./service-rows";
 import { StackDeploys } from "./stack-deploys";
 import { withoutDigest } from "./swarm";
 
 const hostOf = (url: string): string => url.split("/")[2] ?? url;
 const shortName = (stack: string, name: string): string => (name.startsWith(`${stack}_`) ? name.slice(stack.length + 1) : name);
-
-function Url({ url, row, list }: { url: string; row: ServiceRow; list: ServiceList }): JSX.Element {
-  const { mark, text } = urlProblem(hostOf(url), row, list) ?? { mark: "ok", text: "healthy" };
-  return <li><Mark state={mark} word={text} /> <Urls urls={[url]} /> <span class="dim">{text}</span></li>;
-}
 
 function ServiceTable({ stack, rows }: { stack: string; rows: ServiceRow[] }): JSX.Element {
   return (
@@ -40,17 +35,17 @@ function ServiceTable({ stack, rows }: { stack: string; rows: ServiceRow[] }): J
   );
 }
 
-function VolumeTable({ stack, volumes }: { stack: string; volumes: Volume[] }): JSX.Element {
+function VolumeTable({ stack, volumes, refresh }: { stack: string; volumes: Volume[]; refresh: () => Promise<void> }): JSX.Element {
   const job = useVolumeJob();
   return (
     <section aria-label="Volumes">
-      <div class="head"><h2>Volumes</h2>{maintains && volumes.some((one) => one.stack === stack) && <BackUpButton job={job} name={stack} isStack />}</div>
+      <div class="head"><h2>Volumes</h2>{maintains && volumes.some((one) => one.stack === stack) && <BackUpButton job={job} name={stack} refresh={refresh} isStack />}</div>
       <JobState job={job} />
       <table class="folds">
         <tbody>
-          {volumes.map(({ name, home, newest, replication }) => (
+          {volumes.map(({ name, home, services, newest, replication }) => (
             <tr key={name}>
-              <td><a href={`#/volumes/${encodeURIComponent(name)}`} title={name}>{shortName(stack, name)}</a></td>
+              <td><a href={`#/volumes/${encodeURIComponent(name)}`} title={name}>{shortName(stack, name)}</a> {!services.length && <span class="tag">not in use</span>}</td>
               <td class="dim"><div>{home && `on ${home}`}{replication?.enabled && (replication.risk ? ", not in sync" : `, in sync on ${replication.standby}`)}</div></td>
               <td class="num dim">{newest ? `backed up ${ago(Math.max(1000, now.value - newest.time))} ago` : "no backup"}</td>
             </tr>
@@ -70,7 +65,7 @@ function JobTable({ stack, rows }: { stack: string; rows: ServiceRow[] }): JSX.E
         <tbody>
           {rows.map(({ name, swarm }) => (
             <tr key={name}>
-              <td><ServiceLink name={name} label={shortName(stack, name)} /></td>
+              <td><ServiceLink name={name} label={shortName(stack, name)} /> {swarm?.health === "stopped" && <span class="tag">{swarm.paused ? "paused" : "stopped"}</span>}</td>
               <td class="mono dim"><div>{swarm?.schedule}</div></td>
               <td>{answer.value && <LastResult run={answer.value.find((job) => job.name === name)?.last_result ?? null} />}</td>
             </tr>
@@ -95,7 +90,7 @@ function Variables({ stack }: { stack: string }): JSX.Element | null {
 export function StackPage({ name }: { name: string }): JSX.Element {
   const encoded = encodeURIComponent(name);
   const { answer, refused } = useAnswer<DeployEntry[]>(seesSwarm ? `swarmer/stacks/${encoded}` : "");
-  const { answer: allVolumes } = useAnswer<Volume[]>(seesVolumes ? "swarmer/volumes/" : "");
+  const { answer: allVolumes, refresh } = useAnswer<Volume[]>(seesVolumes ? "swarmer/volumes/" : "");
   const list = useServiceList();
   const [period, showLogs] = usePeriod();
   if (!seesSwarm) return <ForOperators what="Stacks" />;
@@ -107,7 +102,7 @@ export function StackPage({ name }: { name: string }): JSX.Element {
     return <Empty title={`Stack ${name} not found`}>{list.note || "No stack has this name."} <a href="#/stacks">All stacks</a></Empty>;
   }
   const volumes = allVolumes.value?.filter(({ stack, services }) => stack === name || rows.some((row) => services.includes(row.name))) ?? [];
-  const urls = rows.flatMap((row) => row.swarm?.urls.map((url) => ({ url, row })) ?? []);
+  const urls = rows.flatMap((row) => row.urls);
   const names = [...rows, ...volumes].map((one) => one.name).concat(urls.map(({ url }) => hostOf(url)));
   const findings = status.value?.findings.filter((one) => one.subject === `stack ${name}` || isAbout(one, names)) ?? [];
   const [jobs, services] = [true, false].map((isJob) => rows.filter(({ swarm }) => !!swarm?.schedule === isJob));
@@ -121,13 +116,13 @@ export function StackPage({ name }: { name: string }): JSX.Element {
           {list.note && <p class="warn">{list.note}</p>}
           <PollFailure error={refused.value} />
         </div>
-        {urls.length > 0 && <ul class="urls" aria-label="URLs">{urls.map(({ url, row }) => <Url key={url} url={url} row={row} list={list} />)}</ul>}
+        {urls.length > 0 && <ul class="urls" aria-label="URLs">{urls.map((one) => <li key={one.url}><Urls urls={[one.url]} /> <span class="dim"><UrlState health={one} /></span></li>)}</ul>}
       </header>
       {findings.length > 0 && <ul class="findings">{findings.map((finding) => <Found key={finding.subject + finding.problem} finding={finding} />)}</ul>}
       <div class={`halves${stale.value || list.coverage === "failed" ? " stale" : ""}`}>
         {!!services?.length && <ServiceTable stack={name} rows={services} />}
         <div class="stack">
-          {volumes.length > 0 && <VolumeTable stack={name} volumes={volumes} />}
+          {volumes.length > 0 && <VolumeTable stack={name} volumes={volumes} refresh={refresh} />}
           {!!jobs?.length && <JobTable stack={name} rows={jobs} />}
           <Variables stack={name} />
         </div>

@@ -2,7 +2,7 @@
 import { operator, seesSwarm, stale, useAnswer } from "./api";
 import { type DeployEntry, LastDeploy } from "./deploy-result";
 import { Empty, ForOperators, Mark } from "./parts";
-import { Urls } from "./service-cells";
+import { Urls, urlsOf } from "./service-cells";
 import { markOf, summarize, useServiceList } from "./service-rows";
 
 export function Stacks() {
@@ -26,7 +26,7 @@ export function Stacks() {
                 <tr key={name}>
                   <td><a href={`#/stacks/${encodeURIComponent(name)}`}>{name}</a></td>
                   <td>{services ? <><Mark state={markOf(own)} /> {summarize(own)}</> : "removed"}</td>
-                  <td><Urls urls={[...new Set(own.rows.flatMap(({ swarm }) => swarm?.urls ?? []))]} most={3} /></td>
+                  <td><Urls urls={urlsOf(own.rows)} most={3} /></td>
                   <td>{newest ? <LastDeploy deploy={newest} /> : <span class="dim">deployed with another tool</span>}</td>
                 </tr>
               );

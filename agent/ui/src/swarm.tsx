@@ -1,10 +1,18 @@
 // The Swarm's services, and the changes that operators and maintainers can make to them.
 import { useSignal } from "@preact/signals";
 import { useEffect } from "preact/hooks";
-import { type Risk, accepting, ask, operator, seesSwarm, stale, status, useAnswer } from "./api";
-import { Copy, type Question, confirm, say } from "./parts";
+import { type Condition, type Health, type Risk, accepting, ask, operator, seesSwarm, stale, status, useAnswer } from "./api";
+import { type Question, confirm } from "./dialog";
+import { Copy, say } from "./parts";
+import { quote } from "./text";
 
-export type Health = "healthy" | "starting" | "failing" | "completed" | "stopped" | "scheduled";
+export interface UrlHealth {
+  url: string;
+  condition: Condition;
+  reason: string | null;
+  /** How long the problem has lasted, if known. */
+  since: number | null;
+}
 
 export interface SwarmService {
   name: string;
@@ -20,7 +28,7 @@ export interface SwarmService {
   update: string | null;
   errors: { node: string; error: string }[];
   stack: string | null;
-  urls: string[];
+  url_health: UrlHealth[];
   /** The nodes on which its tasks run. */
   nodes: string[];
   /** Like `running`, but without the tasks that are stopping or on unreachable nodes. */
@@ -29,12 +37,16 @@ export interface SwarmService {
   restarts: number;
   health: Health;
   reason: string | null;
+  /** For how long it has been failing, if known. */
+  since: number | null;
+  /** It is a job whose schedule is paused. */
+  paused: boolean;
   /** The cron expression of a scheduled job. */
   schedule: string | null;
 }
 
 /** Docker's states of a service's update. */
-export const UPDATE_STATES: Record<string, string> = {
+const UPDATE_STATES: Record<string, string> = {
   updating: "An update is in progress.",
   paused: "The update was paused after a failure.",
   completed: "The last update has completed.",
@@ -42,6 +54,9 @@ export const UPDATE_STATES: Record<string, string> = {
   rollback_paused: "The rollback was paused after a failure.",
   rollback_completed: "The last update was rolled back.",
 };
+
+/** `update` is Docker's state, followed by its message. */
+export const describeUpdate = (update: string): string => UPDATE_STATES[update.split(":")[0] ?? ""] ?? update;
 
 export const withoutDigest = (image: string) => image.replace(/@.*/, "");
 
@@ -62,7 +77,7 @@ async function checkChange(name: string, query: string): Promise<Risk[]> {
   const { refusal, risks, risk_codes, start_first_risk }: ChangeCheck = await (await ask(`swarmer/swarm/change-check/${encodeURIComponent(name)}?${query}`)).json();
   if (refusal) throw new Error(`${refusal.problem}. ${refusal.next}`);
   const found = risks.map((what, index) => ({ code: risk_codes[index] ?? "", what }));
-  const advice = query === "restart" ? ` \`swarmer restart ${name}\` stops the old container first.` : "";
+  const advice = query === "restart" ? ` \`swarmer restart ${quote(name)}\` stops the old container first.` : "";
   if (start_first_risk) found.push({ code: "writer_added", what: start_first_risk + advice });
   return found;
 }

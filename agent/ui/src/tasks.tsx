@@ -2,7 +2,7 @@
 import { useSignal } from "@preact/signals";
 import { Fragment, type JSX } from "preact";
 import { useEffect } from "preact/hooks";
-import { type State, ago, now, silent, stale, useAnswer } from "./api";
+import { type State, ago, hasLeader, now, silent, stale, useAnswer } from "./api";
 import { Mark } from "./parts";
 import { type SwarmService, withoutDigest } from "./swarm";
 
@@ -40,7 +40,7 @@ function TaskRow({ task }: { task: Task }): JSX.Element {
   const state = unreachable ? "node unreachable" : task.state;
   return (
     <tr>
-      <td class="nb"><Mark state={unreachable ? "gone" : (TASK_MARKS[task.state] ?? "busy")} word={state} /> {slot ? `${slot} ` : ""}<span class="mono dim">{id.slice(0, 12)}</span></td>
+      <td class="nb"><Mark state={unreachable || !hasLeader.value ? "gone" : (TASK_MARKS[task.state] ?? "busy")} word={state} /> {slot ? `${slot} ` : ""}<span class="mono dim">{id.slice(0, 12)}</span></td>
       <td data-of="Node">{node ? <a href={`#/nodes/${encodeURIComponent(node)}`}>{node}</a> : <span class="dim">none</span>}</td>
       <td>{state}</td>
       <td class="only-wide dim"><div title={image}>{withoutDigest(image).split("/").at(-1)}</div></td>

@@ -1,6 +1,7 @@
 // How far `swarmer upgrade` is: which machine, which step, for how long. The command runs on an operator's machine.
 import { type Member, Refused, type State, ago, ask, now, operator, stale, status, useAnswer } from "./api";
-import { Copy, Empty, ForOperators, Mark, type Question, Rows, confirm, say } from "./parts";
+import { type Question, confirm } from "./dialog";
+import { Copy, Empty, ForOperators, Mark, Rows, say } from "./parts";
 import type { SwarmService } from "./swarm";
 
 /** In the words of `swarmer upgrade status`. */

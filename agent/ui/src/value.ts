@@ -12,37 +12,29 @@ export function textOf(bytes: Uint8Array): string | null {
   }
 }
 
-/** What a textarea makes of it: each line ends with a line feed. */
-export const shown = (text: string) => text.replace(BOM, (mark, at) => (at ? mark : "")).replaceAll("\r\n", "\n");
+export type LineEndings = "LF" | "CRLF" | "mixed";
 
-/** The position in the text after so many shown characters. */
-function place(text: string, count: number): number {
-  let at = text.startsWith(BOM) ? 1 : 0;
-  while (count--) at += text.startsWith("\r\n", at) ? 2 : 1;
-  return at;
+/** A value in the editor. Its line endings are kept apart from its text, so that no edit, undo or paste changes them. */
+export interface Edit {
+  /** As a textarea has it: with line feeds, and without a byte order mark. */
+  text: string;
+  endings: LineEndings;
 }
 
-/** Replaces a range of the shown characters. The inserted text keeps its own line endings. */
-export function replaced(text: string, start: number, end: number, inserted: string): string {
-  const isWhole = start === 0 && end === shown(text).length;
-  const middle = inserted.replace(/\r(?!\n)/g, "\n");
-  return isWhole ? middle : text.slice(0, place(text, start)) + middle + text.slice(place(text, end));
+export function editOf(value: string): Edit {
+  const endings = !value.includes("\r\n") ? "LF" : /(^|[^\r])\n/.test(value) ? "mixed" : "CRLF";
+  return { text: value.replace(/^\uFEFF/, "").replaceAll("\r\n", "\n"), endings };
 }
 
-export function lineEndings(text: string): "LF" | "CRLF" | "mixed" {
-  if (!text.includes("\r\n")) return "LF";
-  return /(^|[^\r])\n/.test(text) ? "mixed" : "CRLF";
+/** Each line keeps the ending that it has in `original`, and a new line gets that of the first. */
+function withMixedEndings(text: string, original: string): string {
+  const lines = [...original.replace(/^\uFEFF/, "").matchAll(/^([^\r\n]*)(\r?\n)/gm)];
+  const known = Map.groupBy(lines, ([, line]) => line);
+  return text.replace(/(?<![^\n])([^\n]*)\n/g, (_, line: string) => line + ((known.get(line)?.shift() ?? lines[0])?.[2] ?? "\n"));
 }
 
-/** The text after an edit, of which the textarea says what it shows now. */
-export function edited(text: string, typed: string): string {
-  const before = shown(text);
-  const most = Math.min(before.length, typed.length);
-  let start = 0;
-  while (start < most && before[start] === typed[start]) start++;
-  let end = 0;
-  while (end < most - start && before[before.length - 1 - end] === typed[typed.length - 1 - end]) end++;
-  const lineEnd = /\r?\n/.exec(text)?.[0] ?? "\n";
-  const middle = typed.slice(start, typed.length - end).replaceAll("\n", lineEnd);
-  return text.slice(0, place(text, start)) + middle + text.slice(place(text, before.length - end));
+/** The value to store. `original` is the value with which the edit began. */
+export function valueOf({ text, endings }: Edit, original: string): string {
+  const mark = original.startsWith(BOM) && !text.startsWith(BOM) ? BOM : "";
+  return mark + (endings === "mixed" ? withMixedEndings(text, original) : text.replaceAll("\n", endings === "CRLF" ? "\r\n" : "\n"));
 }

@@ -57,7 +57,7 @@ export function Volumes() {
                 <td><a href={`#/volumes/${encodeURIComponent(name)}`}>{name}</a> <span class="dim">{DOING[doing ?? ""]}</span></td>
                 <td data-of="Node">{home ? <a href={`#/nodes/${encodeURIComponent(home)}`}>{home}</a> : "none yet"}</td>
                 <td data-of="Survives its node"><Protection replication={replication} /></td>
-                <td data-of="Used by">{services.map((one) => <a key={one} class="tag" href={`#/services/${encodeURIComponent(one)}`}>{one}</a>)}</td>
+                <td data-of="Used by">{services.map((one) => <a key={one} class="tag" href={`#/services/${encodeURIComponent(one)}`}>{one}</a>)}{!services.length && <span class="dim">not in use</span>}</td>
                 <td class="num" data-of="Size">{bytes === null ? "" : volumeSize(bytes)}</td>
                 <td class="num" data-of="Latest backup">{newest ? `${ago(Math.max(0, seen.time - newest.time))} ago` : "none"}</td>
                 <td class="num dim" data-of="Backup interval">{every ? ago(every) : "off"}</td>
@@ -79,7 +79,7 @@ function stateOf({ backup_health: health }: VolumeDetails, time: number): [State
 
 /** The backups of one volume, newest first. */
 export function VolumePage({ name }: { name: string }) {
-  const { answer, refused } = useAnswer<VolumeDetails>(seesVolumes ? `swarmer/volumes/${encodeURIComponent(name)}` : "");
+  const { answer, refused, refresh } = useAnswer<VolumeDetails>(seesVolumes ? `swarmer/volumes/${encodeURIComponent(name)}` : "");
   const [details, job] = [answer.value, useVolumeJob()];
   if (!seesVolumes) return <ForOperators what="Backups" />;
   if (refused.value && !details) return <Empty title={`Cannot load the backups of ${name}`}>{refused.value}</Empty>;
@@ -94,7 +94,7 @@ export function VolumePage({ name }: { name: string }) {
           <p class="dim">Repository: {details.repository || "cluster"}</p>
           <PollFailure error={refused.value} />
         </div>
-        <div class="acts"><Copy dim text={`swarmer volume ls ${quote(name)}`} />{maintains && <BackUpButton job={job} name={name} />}</div>
+        <div class="acts"><Copy dim text={`swarmer volume ls ${quote(name)}`} />{maintains && <BackUpButton job={job} name={name} refresh={refresh} />}</div>
       </header>
       <JobState job={job} />
       {findings.length > 0 && <ul class="findings">{findings.map((finding) => <Found key={finding.subject + finding.problem} finding={finding} />)}</ul>}

@@ -8,22 +8,23 @@ const HISTORY = "swarmer/stacks/shop";
 const TASKS = "swarmer/swarm/tasks/shop_web";
 const POLL_INTERVAL = 3000;
 
-const member = (name, more) => ({ id: name, name, role: "server", status: "alive", version: "0.3.0", health: "passing", since: 60_000, report: { engine_role: "manager" }, ...more });
+export const member = (name, more) => ({ id: name, name, role: "server", status: "alive", version: "0.3.0", condition: "healthy", since: 60_000, report: { engine_role: "manager" }, ...more });
 export const cluster = (more) => ({ stack: "shop", dc: "prod", node: "s1", expect: 1, leader: "s1", voters: ["s1"], members: [member("s1"), member("s2")], findings: [], ...more });
 export const service = (name, more) => ({
   name, registered: null, image: "app:1", replicas: 1, running: 1, available: more?.running ?? 1, desired: 1, ended: 0, update: null, errors: [],
-  stack: "shop", urls: [], nodes: ["s1"], restarts: 0, health: "healthy", reason: null, schedule: null, ...more,
+  stack: "shop", url_health: [], nodes: ["s1"], restarts: 0, health: "healthy", reason: null, schedule: null, ...more,
 });
-const deploy = (number, more) => ({ number, time: Date.now(), by: "anna", back_to: null, state: "running", error: null, changes: [], log: [], waiting: [], ...more });
+export const urlHealth = (url, more) => ({ url, condition: "healthy", reason: null, since: null, ...more });
+export const deploy = (number, more) => ({ number, time: Date.now(), by: "anna", back_to: null, state: "running", error: null, changes: [], log: [], waiting: [], ...more });
 const task = (id, more) => ({ id, slot: 1, node: "s1", state: "running", current: true, created: Date.now() - 250_000, image: "app:1", error: null, cpu_percent: null, memory_bytes: null, memory_limit_bytes: null, ...more });
 
 const HEALTHY = [
-  service("shop_web", { running: 2, desired: 2, nodes: ["s1", "s2"], urls: ["https://shop.example.com"] }),
+  service("shop_web", { running: 2, desired: 2, nodes: ["s1", "s2"], url_health: [urlHealth("https://shop.example.com")] }),
   service("shop_worker"),
   service("shop_migrate", { running: 0, desired: 0, ended: 1, nodes: [], health: "completed" }),
   service("cron", { stack: null }),
 ];
-const CATALOG = [{ name: "shop_web", instances: [["s1", "passing"], ["s2", "passing"]] }, { name: "postgres", instances: [["s2", "passing"]] }];
+const CATALOG = [{ name: "shop_web", health: "healthy", instances: [["s1", "passing"], ["s2", "passing"]] }, { name: "postgres", health: "healthy", instances: [["s2", "passing"]] }];
 const withService = (changed) => HEALTHY.map((one) => (one.name === changed.name ? changed : one));
 
 /** A response with status 409. */
@@ -107,7 +108,7 @@ async function neverClaimsHealthWrongly(ui) {
     // A service that crashes repeatedly has all its replicas for a moment.
     [{ [SERVICES]: withService(service("shop_worker", { health: "failing", reason: MARKUP })) }, failing, MARKUP],
     [{ [SERVICES]: withService(service("shop_worker", { running: 0, nodes: [], health: "starting" })) }, "1 of 5 services is starting"],
-    [{ "swarmer/services": [...CATALOG, failingPort] }, failing, "shop_web: 1 of 2 replicas healthy"],
+    [{ "swarmer/services": [...CATALOG, failingPort], [SERVICES]: withService({ ...HEALTHY[0], health: "failing" }) }, failing, "shop_web: 1 of 2 replicas healthy"],
     [{ [SERVICES]: 500 }, "The state of the Swarm's services is unknown", "error 500"],
   ];
   for (const [responses, heading, detail] of cases) {
@@ -134,9 +135,9 @@ async function marksOnlyTheDeadNode(ui) {
   ];
   // Swarm has replaced the replica of shop_web, but still counts that of shop_worker as running.
   await ui.open("", {
-    "swarmer/status": cluster({ members: [member("s1"), member("s2", { status: "lapsed" })], voters: ["s1", "s2"], findings }),
+    "swarmer/status": cluster({ members: [member("s1"), member("s2", { status: "lapsed", condition: "unreachable" })], voters: ["s1", "s2"], findings }),
     "swarmer/services": [{ name: "shop_web", instances: [["s1", "passing"], ["s1", "passing"], ["s2", "critical"]] }],
-    [SERVICES]: [service("shop_web", { running: 2, desired: 2 }), service("shop_worker", { nodes: ["s2"] })],
+    [SERVICES]: [service("shop_web", { running: 2, desired: 2 }), service("shop_worker", { available: 0, nodes: [], health: "failing", reason: "node s2 is unreachable" })],
   });
   await ui.text("1 of 2, 1 unreachable");
   await ui.heading("1 problem");
@@ -252,7 +253,7 @@ async function confirmsThePlanOnTheScreen(ui) {
     const stack = ({ method, query }) => {
       if (method === "GET") return [deploy(2), deploy(1)];
       if (!query.has("dry_run")) sent.push(`${query.get("plan")} ${query.get("accept")}`);
-      return query.has("dry_run") || query.get("plan") === plan.id ? { services: [], made: [], ...plan } : new Conflict("plan_changed");
+      return query.has("dry_run") || query.get("plan") === plan.id ? { services: [], made: ["network"], ...plan } : new Conflict("plan_changed");
     };
     await ui.open(path, { [HISTORY]: stack });
     const button = await begin();
@@ -326,7 +327,7 @@ async function asksBeforeARiskyChange(ui) {
   for (const [action, response, text] of [
     ["Restart", result({ refusal: { problem: "its node is paused", next: "Activate it." } }), "its node is paused. Activate it."],
     ["Restart", result({ start_first_risk: "two containers." }), "swarmer restart shop_web"],
-    ["Restart", result({ risks: ["not pinned"] }), "not pinned"],
+    ["Restart", result({ risks: ["not pinned"], risk_codes: ["data_not_pinned"] }), "not pinned"],
     ["Scale", 500, "error 500"],
   ]) {
     ui.responses[CHECK] = response;

@@ -1,22 +1,22 @@
 // Checks editing, navigation, error messages and login on a desktop's and a phone's screen, with a mocked API.
 import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
-import { JOB, MockedUi, SERVICES, WITH_JOB, cluster, service } from "./applications.mjs";
+import { JOB, MockedUi, SERVICES, WITH_JOB, cluster, service, urlHealth } from "./applications.mjs";
 
 const SCREENS = { desktop: { viewport: { width: 1280, height: 720 } }, phone: { viewport: { width: 390, height: 780 }, isMobile: true, hasTouch: true } };
 const range = (length, make) => Array.from({ length }, (_, index) => make(index));
-const button = (ui, name) => ui.page.getByRole("button", { name, exact: true });
-const editor = (ui) => ui.page.getByLabel("Value", { exact: true });
+export const button = (ui, name) => ui.page.getByRole("button", { name, exact: true });
+export const editor = (ui) => ui.page.getByLabel("Value", { exact: true });
 const shows = (ui, text) => ui.page.waitForFunction((text) => document.querySelector("textarea")?.value === text, text);
 
 /** Opens a key that behaves like the agent's. The test can call `set`, and replace `afterWrite`. */
-async function openKey(ui, value) {
+export async function openKey(ui, value) {
   const key = { index: 1, value: Buffer.from(value), isReadable: true, afterWrite() {} };
   key.set = (next) => Object.assign(key, { index: key.index + 1, value: Buffer.from(next) });
   const respond = async ({ method, query, body }) => {
     if (method === "GET") return key.isReadable ? [{ ModifyIndex: key.index, Flags: 0, Value: key.value.toString("base64") }] : 500;
     if (Number(query.get("cas")) !== key.index) return false;
-    key.set(body);
+    key.set(body ?? "");
     await key.afterWrite();
     return true;
   };
@@ -25,29 +25,9 @@ async function openKey(ui, value) {
   return key;
 }
 
-async function save(ui, message = "Saved") {
+export async function save(ui, message = "Saved") {
   await button(ui, "Save").click();
   await ui.page.getByText(message, { exact: true }).waitFor();
-}
-
-async function storesPastedLineEndings(ui) {
-  for (const [before, keys, pasted, endings, after] of [
-    ["a\r\nb\r\n", "Control+a", "a\nb\n", "LF", "a\nb\n"],
-    ["a\nb\n", "Control+a", "a\r\nc\r\n", "CRLF", "a\r\nc\r\n"],
-    ["a\r\n", "Control+End", "b\n", "mixed", "a\r\nb\n"],
-  ]) {
-    const key = await openKey(ui, before);
-    await ui.page.evaluate((text) => navigator.clipboard.writeText(text), pasted);
-    await editor(ui).press(keys);
-    await editor(ui).press("Control+v");
-    await ui.page.waitForFunction((endings) => document.querySelector("select").value === endings, endings);
-    await save(ui);
-    assert.equal(key.value.toString(), after);
-  }
-  const key = await openKey(ui, "a\r\nb\n");
-  await ui.page.getByLabel("Line endings").selectOption("CRLF");
-  await save(ui);
-  assert.equal(key.value.toString(), "a\r\nb\r\n");
 }
 
 async function neverOverwritesAnUnseenChange(ui) {
@@ -139,7 +119,7 @@ async function searchesAllEvents(ui) {
 }
 
 async function scrollsWithoutJumps(ui) {
-  const services = range(150, (at) => service(`s${at}_${"long-".repeat(at % 9)}`, { stack: `s${at}`, urls: range(at % 5, (number) => `https://host${number}.example.com`) }));
+  const services = range(150, (at) => service(`s${at}_${"long-".repeat(at % 9)}`, { stack: `s${at}`, url_health: range(at % 5, (number) => urlHealth(`https://host${number}.example.com`)) }));
   await ui.open("", { [SERVICES]: services });
   await ui.text("and 1 more");
   const jumps = await ui.page.evaluate(async () => {
@@ -158,21 +138,9 @@ async function scrollsWithoutJumps(ui) {
   assert.ok(Math.max(...jumps) < 2, `rows jump by ${jumps} px`);
 }
 
-async function marksDeadUrls(ui) {
-  const web = (more) => [service("shop_web", { urls: ["https://shop.example.com"], ...more })];
-  const failing = (subject) => ({ "swarmer/status": cluster({ findings: [{ severity: "fails", subject, problem: "does not answer" }] }) });
-  const entry = { Setting: { ca: "own" }, Sites: [{ Service: "shop_web", Places: ["shop.example.com"] }] };
-  for (const [responses, mark] of [[{}, "ok"], [failing("shop_web"), "bad"], [failing("shop.example.com"), "bad"], [{ [SERVICES]: web({ available: 0 }) }, "bad"]]) {
-    await ui.open("stacks/shop", { [SERVICES]: web(), "swarmer/entry": entry, "swarmer/stacks/shop": [], ...responses });
-    await ui.page.locator(`.urls .m.${mark}`).waitFor();
-    await ui.page.evaluate(() => (location.hash = "#/proxy"));
-    await ui.page.locator(`[data-of=State] .m.${mark}`).waitFor();
-  }
-}
-
 async function explainsErrorsAndLimits(ui) {
   const lines = range(1000, (at) => ({ time: "2026-01-01T00:00:00Z", text: `line ${at}` }));
-  await ui.open("services/shop_web", { [SERVICES]: [service("shop_web", { update: "rollback_completed" })], "swarmer/swarm/log/shop_web": { lines } });
+  await ui.open("services/shop_web", { [SERVICES]: [service("shop_web", { update: "rollback_completed: rollback completed" })], "swarmer/swarm/log/shop_web": { lines } });
   await ui.text("The last update was rolled back.");
   await ui.page.getByLabel("Search the log").fill("older");
   await ui.text("Only the last 1000 lines are shown and searched.");
@@ -220,13 +188,14 @@ async function logsInAndOut(ui) {
   await logOut();
 }
 
-const CHECKS = [storesPastedLineEndings, neverOverwritesAnUnseenChange, keepsAnOpenKeyCurrent, transfersBinaryValues, plansAPastedFile, revealsTheChosenItem, searchesAllEvents, scrollsWithoutJumps, marksDeadUrls, explainsErrorsAndLimits, resumesAJob, logsInAndOut];
+const CHECKS = [neverOverwritesAnUnseenChange, keepsAnOpenKeyCurrent, transfersBinaryValues, plansAPastedFile, revealsTheChosenItem, searchesAllEvents, scrollsWithoutJumps, explainsErrorsAndLimits, resumesAJob, logsInAndOut];
 
-export async function checkInteractions(browser, url) {
+/** Runs the checks on the named screens. */
+export async function checkInteractions(browser, url, checks = CHECKS, screens = Object.keys(SCREENS)) {
   // The token form and the clipboard require HTTPS. The browser gets the agent's files as if they had come that way.
   const secure = url.replace("http:", "https:");
-  for (const [name, screen] of Object.entries(SCREENS)) {
-    const page = await browser.newPage({ ...screen, timezoneId: "Asia/Kolkata", permissions: ["clipboard-read", "clipboard-write"] });
+  for (const name of screens) {
+    const page = await browser.newPage({ ...SCREENS[name], timezoneId: "Asia/Kolkata", permissions: ["clipboard-read", "clipboard-write"] });
     const ui = new MockedUi(page, secure);
     const errors = [];
     page.on("pageerror", (error) => errors.push(error.message));
@@ -238,7 +207,7 @@ export async function checkInteractions(browser, url) {
       await route.fulfill({ contentType: file.headers.get("Content-Type"), body: await file.text() });
     });
     await page.goto(`${secure}/ui/#key=none`);
-    for (const check of CHECKS) {
+    for (const check of checks) {
       await check(ui).catch(async (error) => {
         throw new Error(`${check.name} on a ${name}: ${error.message}\n${(await page.locator("body").innerText()).slice(0, 2000)}`);
       });

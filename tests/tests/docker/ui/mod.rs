@@ -100,6 +100,7 @@ fn a_person_sees_what_is_wrong_and_edits_a_key() -> Result<()> {
     uses("create", worker)?;
     uses("typed", worker)?;
     uses("search", worker)?;
+    uses("truth", worker)?;
 
     phases.phase("a page of another agent may not write here");
     let mut foreign = browser("foreign", &url(worker))?;
@@ -119,5 +120,8 @@ fn a_person_sees_what_is_wrong_and_edits_a_key() -> Result<()> {
     let ended = open.exit(ACTS_WITHIN)?;
     let rest: Vec<String> = lines.collect::<std::io::Result<_>>()?;
     ensure!(ended.success(), "{}", rest.join("\n"));
-    Ok(())
+
+    phases.phase("one of them returns, and both outages are dated from the last contact");
+    cluster.node("s2").start()?;
+    uses("outages", cluster.node("s1"))
 }

@@ -3,7 +3,8 @@ import { createRequire } from "node:module";
 import { tooWide } from "../../../../agent/ui/long-names.mjs";
 import { checkApplications } from "./applications.mjs";
 import { checkInteractions } from "./interactions.mjs";
-import { backUp, findBadRelease, restore } from "./stack.mjs";
+import { backUp, findBadRelease, findDeadUrl, restore } from "./stack.mjs";
+import { checkTruth } from "./truth.mjs";
 
 const [, , playwright, act, url, argument, folder] = process.argv;
 const { chromium } = createRequire(`${playwright}/`)("playwright-core");
@@ -32,6 +33,8 @@ const acts = {
   widths: async () => void failed.push(...(await tooWide(chromium, url, folder))),
   // Stacks, tasks and deploy results, and then editing, navigation and login, with mocked API responses.
   applications: () => checkApplications(page, url).then(() => checkInteractions(browser, url)),
+  truth: () => checkTruth(browser, url),
+  deadUrl: () => page.goto(`${url}/ui/${argument}`).then(() => findDeadUrl(page)),
   release: () => page.goto(`${url}/ui/${argument}`).then(() => findBadRelease(page, folder)),
   backUp: () => page.goto(`${url}/ui/${argument}`).then(() => backUp(page)),
   restore: () => page.goto(`${url}/ui/${argument}`).then(() => restore(page)),
@@ -59,7 +62,8 @@ const acts = {
     await page.getByRole("button", { name: "Save" }).click();
     await page.getByRole("alert").getByText("theirs").waitFor();
     if ((await value.inputValue()) !== "mine") failed.push("what was typed is lost");
-    await page.getByRole("button", { name: "Save my version" }).click();
+    await page.getByRole("button", { name: "Replace it with my version…" }).click();
+    await page.getByRole("button", { name: "Replace it", exact: true }).click();
     await page.getByRole("alert").waitFor({ state: "detached" });
     const put = (path, body) => fetch(`${url}/v1/${path}`, { method: "PUT", body }).then((answer) => answer.json());
     const { ID } = await put("session/create", JSON.stringify({ Name: "nightly" }));
@@ -140,7 +144,7 @@ const acts = {
     await page.getByRole("button", { name: "Save" }).click();
     await page.getByLabel("Value").press("End");
     await page.keyboard.type(", and more");
-    await page.getByText("Saved", { exact: true }).waitFor();
+    await page.getByText("Saved, except for what you have typed since").waitFor();
     if ((await page.getByLabel("Value").inputValue()) !== "saved, and more") failed.push("what was typed while it was saved is lost");
   },
   // From every page, with the keyboard alone. Who is no operator finds what anybody may see.
@@ -177,6 +181,10 @@ const acts = {
     await page.getByText("Not searched: stacks and images, which require operator access").waitFor();
     await page.keyboard.type("find/");
     await chooses("find/a");
+    await page.keyboard.press("ArrowDown");
+    await page.keyboard.press("Backspace");
+    if ((await page.getByLabel("Search everything").inputValue()) !== "find") failed.push("Backspace does nothing in the list");
+    await page.keyboard.type("/");
     for (const [key, name] of [["ArrowDown", "find/b"], ["j", "find/c"], ["k", "find/b"]]) await page.keyboard.press(key).then(() => chooses(name));
     await page.keyboard.press("Enter");
     await page.getByRole("heading", { name: "find/b" }).waitFor();
@@ -241,11 +249,28 @@ const acts = {
     await page.getByText("has no leader").last().waitFor();
     await page.getByRole("heading", { name: "No leader: writes fail, but services keep running" }).waitFor();
     await page.getByRole("heading", { name: "2 services on 4 nodes" }).waitFor();
+    await page.getByText("Start s2 and s3,").waitFor();
+    if (await page.locator("main .m.ok").count()) failed.push("something is shown as healthy without a leader");
+    await page.goto(`${url}/ui/#/services/web`);
+    await page.getByRole("heading", { name: "The state of web is unknown" }).waitFor();
     await page.goto(`${url}/ui/#/nodes`);
     await page.getByRole("heading", { name: "The state of the nodes is unknown" }).waitFor();
     // What the agent knows itself.
     await page.goto(`${url}/ui/#/keys`);
     await page.getByRole("link", { name: "config/limits" }).waitFor();
+    // By then, the surviving server has noted the time without a leader.
+    await page.goto(`${url}/ui/#/nodes/s2`);
+    await page.getByRole("heading", { name: /s2: unreachable for ((1[89]|[2-9]\d|\d{3}) s|\d+ min)/ }).waitFor();
+  },
+  // One of the two dead servers is back, and so is the leader.
+  async outages() {
+    await page.goto(`${url}/ui/#/events`);
+    await page.getByRole("link", { name: /s2 is unreachable ?, ended after ((1[5-9]|[2-9]\d|\d{3}) s|\d+ min)/ }).waitFor();
+    await page.getByRole("link", { name: /s3 is unreachable ?, ongoing/ }).waitFor();
+    await page.getByRole("link", { name: /the cluster has no leader ?, ended after/ }).click();
+    await page.getByText("s2 and s3 did not answer.").waitFor();
+    await page.goto(`${url}/ui/#/nodes/s3`);
+    await page.getByRole("heading", { name: /s3: unreachable for ((1[89]|[2-9]\d|\d{3}) s|\d+ min)/ }).waitFor();
   },
   // 10,000 instances of 500 services on 1,000 nodes: the page keeps only what is visible.
   async many() {
@@ -303,7 +328,7 @@ const acts = {
     const members = status.members.map((member) => ({ ...member, report: { engine_role: "worker" } }));
     const steps = [{ is: "done" }, { is: "empties" }, { is: "waits" }, { is: "left_out", why: "it has data" }];
     const machines = steps.map((step, at) => ({ name: `m${at}`, role: "worker", id: members[at].id, version: "0.1.0", engine: "", step, since: 0, more: { web: 1, rescaled: 1, removed: 1 } }));
-    const services = [{ name: "web", replicas: 2 }, { name: "rescaled", replicas: 5 }].map((service) => ({ ...service, image: "app:1", running: 0, desired: 0, ended: 0, errors: [], stack: null, urls: [], nodes: [], available: 0, restarts: 0, health: "stopped" }));
+    const services = [{ name: "web", replicas: 2 }, { name: "rescaled", replicas: 5 }].map((service) => ({ ...service, image: "app:1", running: 0, desired: 0, ended: 0, errors: [], stack: null, url_health: [], nodes: [], available: 0, restarts: 0, health: "stopped" }));
     const write = async (state, heard = Date.now()) => fetch(path, { method: "PUT", headers, body: JSON.stringify({ Index: (await kept()).Index, Roll: { begun: 0, state, machines, known: [], driver: { id: "a", heard } } }) });
     const says = (name) => page.getByRole("heading", { name }).waitFor();
     const [put, acts] = [[], []];
@@ -525,7 +550,7 @@ const acts = {
     await page.goto(`${url}/ui/${argument}`);
     await page.getByRole("link", { name: "Nodes", exact: true }).click();
     await page.getByRole("link", { name: "w1" }).click();
-    await page.getByRole("heading", { name: "w1: all checks passing" }).waitFor();
+    await page.getByRole("heading", { name: "w1: healthy" }).waitFor();
     await page.getByRole("button", { name: "Drain…" }).click();
     await page.getByRole("button", { name: "Drain w1" }).click();
     await page.getByText("This node is drained.").waitFor();

@@ -79,10 +79,27 @@ export async function findBadRelease(page, folder) {
   await deploys.getByRole("row", { name: /Open the shop.*Deploy 3 succeeded/ }).waitFor();
 }
 
+/** The label swarmer.port names a port on which shop_web does not listen. */
+export async function findDeadUrl(page) {
+  await page.getByRole("link", { name: "Nodes", exact: true }).click();
+  await page.getByRole("link", { name: "w1", exact: true }).click();
+  await page.getByRole("row", { name: /shop_worker .*running/ }).waitFor();
+  await page.getByRole("link", { name: "Stacks", exact: true }).click();
+  await page.getByRole("link", { name: "shop", exact: true }).click();
+  await page.getByRole("list", { name: "URLs" }).getByRole("img", { name: "failing" }).waitFor();
+}
+
 export async function backUp(page) {
   await page.getByRole("link", { name: "shop", exact: true }).click();
   await page.getByRole("button", { name: "Back up now" }).click();
   await page.getByText("Backed up shop_data.").waitFor();
+  await page.getByRole("region", { name: "Volumes" }).getByRole("link", { name: "data" }).click();
+  const backups = page.getByRole("button", { name: "Restore…" });
+  await backups.first().waitFor();
+  const before = await backups.count();
+  await page.getByRole("button", { name: "Back up now" }).click();
+  await page.getByText("Backed up shop_data.").waitFor();
+  assert.equal(await backups.count(), before + 1);
 }
 
 export async function restore(page) {

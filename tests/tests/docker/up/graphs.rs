@@ -214,5 +214,16 @@ fn t6_a_stacks_page_shows_a_bad_release_and_rolls_it_back() -> Result<()> {
     cluster.node("w1").start()?;
     until(cluster, "the samples continue after a gap", || {
         has("[]").and(has(".#"))
+    })?;
+
+    phases.phase("a URL with the wrong port is not shown as healthy");
+    project.docker("service update -d --label-add swarmer.port=9090 shop_web")?;
+    root.does("deadUrl", &[])?;
+    until(cluster, "the CLI agrees", || {
+        let proxy = project.run("proxy")?;
+        let services = project.run("ps shop_web")?;
+        ensure!(proxy.contains("failing"), "{proxy}");
+        ensure!(services.contains("shop_web is failing"), "{services}");
+        Ok(())
     })
 }
