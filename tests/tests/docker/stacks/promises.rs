@@ -98,7 +98,7 @@ impl Shop {
     fn refuses_first(&self) -> Result<()> {
         let networks = self.docker("network ls -q")?;
         for (service, why) in [
-            ("search.index: {image: 'busybox:1'}", "DNS name"),
+            ("search.index: {image: 'busybox:1'}", "only letters, digits"),
             (
                 "a: {image: 'busybox:1', volumes: ['/a:/x', '/b:/x']}",
                 "mount",
