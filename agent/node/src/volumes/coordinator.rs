@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use futures_util::stream::FuturesUnordered;
 use futures_util::{StreamExt as _, stream};
 use swarmer_cluster::store::Watch;
 use swarmer_cluster::store::report::Report;
@@ -36,6 +37,7 @@ use crate::swarm::activity::SwarmActivity;
 const TICK: Duration = Duration::from_secs(2);
 /// During a failover it polls more often, because the Swarm may be electing a leader.
 const FAILOVER_TICK: Duration = Duration::from_millis(500);
+const ASKS_AGAIN_AFTER: Duration = Duration::from_secs(1);
 /// How long a node's holdings are cached while nothing is about to change.
 const CACHE_TTL: Duration = Duration::from_mins(1);
 
@@ -122,6 +124,25 @@ impl Coordinator {
     async fn change_since(&self, index: u64) {
         while plan::VOLUMES.index(&self.context.store.state()) == index {
             self.watch.changed().await;
+        }
+    }
+
+    /// Docker holds a question that it has sent to a dead leader for 20 s, even if another one is elected meanwhile.
+    /// During a failover, the question is therefore repeated until one is answered.
+    async fn leads_swarm(&self, own_id: &str) -> bool {
+        let is_urgent = || {
+            let all = self.context.store.state().get(plan::VOLUMES);
+            all.is_ok_and(|all| is_failing_over(&all, clock::unix_millis()))
+        };
+        let mut questions = FuturesUnordered::new();
+        loop {
+            if questions.is_empty() || is_urgent() {
+                questions.push(self.context.engine.leads_swarm(own_id));
+            }
+            if let Ok(Some(leads)) = tokio::time::timeout(ASKS_AGAIN_AFTER, questions.next()).await
+            {
+                return leads;
+            }
         }
     }
 
@@ -409,7 +430,7 @@ impl Round for Coordinator {
         self.separate_restores.stop_replaced(&state)?;
         let members = state.get(NODES)?;
         let leads = match members.nodes.get(&self.context.node) {
-            Some(own) => self.context.engine.leads_swarm(&own.swarm).await,
+            Some(own) => self.leads_swarm(&own.swarm).await,
             None => false,
         };
         if !leads || self.running.len() < count {
