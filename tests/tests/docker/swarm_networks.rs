@@ -69,7 +69,8 @@ fn a_flush_neither_lasts_nor_leaks(lab: &Lab, cluster: &Cluster) -> Result<()> {
     };
     sh(
         server,
-        "docker network create --driver overlay --opt encrypted secret; docker network create bridged",
+        "docker network create --driver overlay --opt encrypted secret; docker network create bridged
+        iptables -N own; iptables -A own -i eth9 -j DROP; iptables -I DOCKER-USER -j own",
     )?;
     let rules = "iptables-save | grep -e '^-A' -e ':FORWARD DROP' | sed 's/ \\[.*//'";
     let before = cluster.wait(
@@ -78,7 +79,7 @@ fn a_flush_neither_lasts_nor_leaks(lab: &Lab, cluster: &Cluster) -> Result<()> {
         || {
             sh(
                 server,
-                "tc filter show dev eth0 egress | grep -q bpf; grep -q br- /run/swarmer/iptables",
+                "tc filter show dev eth0 egress | grep -q bpf; grep -q eth9 /run/swarmer/iptables",
             )?;
             let saved = sh(
                 server,
@@ -115,7 +116,7 @@ fn a_flush_neither_lasts_nor_leaks(lab: &Lab, cluster: &Cluster) -> Result<()> {
     );
 
     server.resume()?;
-    cluster.wait("Docker's rules are back", Duration::from_secs(30), || {
+    let are_back = || {
         let sorted = |text: &str| text.lines().map(str::to_owned).collect::<BTreeSet<_>>();
         let now = sh(server, rules)?;
         ensure!(
@@ -123,5 +124,8 @@ fn a_flush_neither_lasts_nor_leaks(lab: &Lab, cluster: &Cluster) -> Result<()> {
             "{now}\ninstead of\n{before}"
         );
         Ok(())
-    })
+    };
+    cluster.wait("Docker's rules are back", Duration::from_secs(30), are_back)?;
+    sh(server, "iptables -t nat -F PREROUTING")?;
+    cluster.wait("a single chain is back", Duration::from_secs(30), are_back)
 }

@@ -11,7 +11,7 @@ use swarmer_cli::hosts::protocol::Undo;
 use swarmer_core::config::Config;
 use swarmer_node::firewall::isolation;
 use swarmer_node::restore::Installed;
-use swarmer_plan::network::docker_rules::CANARY;
+use swarmer_plan::network::docker_rules::canary_removal;
 use swarmer_plan::network::encryption::FILTER;
 use swarmer_plan::network::firewall::ALL_TABLES;
 use swarmer_plan::spec::site_ca;
@@ -174,10 +174,8 @@ fn remove_agent(runtime: &Runtime, record: &Record) -> Result<(), Failure> {
             program::run("nft", &["delete", "table", "inet", table]);
         }
     }
-    for table in ["filter", "mangle", "nat", "raw"] {
-        for action in ["--flush", "--delete-chain"] {
-            program::run("iptables", &["--wait", "--table", table, action, CANARY]);
-        }
+    for command in canary_removal(&program::output("iptables-save", &[]).unwrap_or_default()) {
+        program::run("iptables", &Vec::from_iter(command.split(' ')));
     }
     for interface in if_addrs::get_if_addrs().unwrap_or_default() {
         let words = ["filter", "delete", "dev", &interface.name].into_iter();
