@@ -22,6 +22,8 @@ mod restore;
 mod service;
 #[cfg(target_os = "linux")]
 mod systemd;
+#[cfg(target_os = "linux")]
+mod units;
 
 fn main() -> std::process::ExitCode {
     commands::main()

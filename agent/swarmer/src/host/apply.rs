@@ -8,9 +8,9 @@ use swarmer_core::config::Config;
 use swarmer_plan::daemon_json;
 use tokio::runtime::Runtime;
 
-use super::inspect::{AGENT_UNIT, OTHER_UNITS};
 use super::record::{self, Record};
 use super::{apt, docker, files, program, report, resolver, site, ufw};
+use crate::units::{AGENT_UNIT, OTHER_UNITS};
 
 pub(super) fn run(request: &Apply, runtime: &Runtime) -> Result<(), Failure> {
     if request.changes.contains(&Change::StartAgent) {

@@ -8,10 +8,10 @@ use swarmer_cli::hosts::cloud_init::docker_additions;
 use swarmer_core::config::Config;
 use swarmer_plan::daemon_json::{self, DaemonJson};
 
-use super::inspect::AGENT_UNIT;
 use super::program::{self, systemctl};
 use super::record::Record;
 use super::{docker, files};
+use crate::units::AGENT_UNIT;
 
 /// All cloud-config of this machine, as cloud-init has merged it.
 const CLOUD_CONFIG: &str = "/var/lib/cloud/instance/cloud-config.txt";

@@ -22,24 +22,9 @@ use tokio::runtime::Runtime;
 
 use super::record::{self, Record};
 use super::{apt, docker, files, program, resolver, ufw};
+use crate::units::AGENT_UNIT;
 
 pub(super) const DATA_DIR: &str = "/var/lib/swarmer";
-pub(super) const AGENT_UNIT: &str = "swarmer.service";
-/// The package's other units. `swarmer.path` starts the agent when its configuration changes.
-pub(super) const OTHER_UNITS: [&str; 5] = [
-    "swarmer.path",
-    "swarmer-package.path",
-    "swarmer-replication.path",
-    "swarmer-replication.service",
-    "swarmer-entry.service",
-];
-
-/// The agent's unit starts these.
-pub(super) const WANTED_UNITS: [&str; 3] = [
-    "swarmer-dead-tasks.path",
-    "swarmer-floating-ip.service",
-    "swarmer-site-change.path",
-];
 
 pub(super) fn facts(runtime: &Runtime) -> Result<Facts, Failure> {
     let record = Record::load()?;

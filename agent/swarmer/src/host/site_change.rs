@@ -15,10 +15,10 @@ use swarmer_runtime::site::{of_this_host, parse_without_files};
 use swarmer_runtime::task::clock;
 use tokio::runtime::Runtime;
 
-use super::inspect::AGENT_UNIT;
 use super::record::{self, Record};
 use super::site::{own_config, save_and_apply};
 use super::{docker, files, program};
+use crate::units::AGENT_UNIT;
 
 /// How long a restarted agent gets to connect to everything that it reached before.
 const RECONNECTS_WITHIN: Duration = Duration::from_secs(30);

@@ -18,9 +18,10 @@ use swarmer_plan::spec::site_ca;
 use swarmer_runtime::task::{self, Chain};
 use tokio::runtime::Runtime;
 
-use super::inspect::{AGENT_UNIT, DATA_DIR, OTHER_UNITS, WANTED_UNITS};
+use super::inspect::DATA_DIR;
 use super::record::{self, Record};
 use super::{apt, docker, files, program, report, resolver, site, ufw};
+use crate::units::{AGENT_UNIT, OTHER_UNITS, WANTED_UNITS};
 
 /// Where a configuration file that the user wrote is kept.
 const KEPT_CONFIG: &str = "/etc/swarmer/swarmer.yaml.uninstalled";

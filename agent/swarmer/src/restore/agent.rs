@@ -16,6 +16,7 @@ use swarmer_plan::volumes::{BlockedCode, Summary, VolumeJobKind};
 use swarmer_runtime::http_client::AgentClient;
 
 use super::CONTINUE;
+use crate::units::{AGENT_UNIT, OTHER_UNITS};
 
 /// It exists on machines that systemd has started.
 const SYSTEMD: &str = "/run/systemd/system";
@@ -86,7 +87,9 @@ pub(super) async fn start(
     }
     let has_unit = Path::new(SYSTEMD).is_dir() && config == Path::new(NODE_CONFIG);
     let mut systemctl = Command::new("systemctl");
-    systemctl.args(["start", "--no-block", "swarmer.service"]);
+    systemctl.args(["start", "--no-block", AGENT_UNIT]);
+    // A policy-rc.d keeps the package from starting its units.
+    systemctl.args(OTHER_UNITS);
     let timeout = if has_unit && systemctl.status().is_ok_and(|status| status.success()) {
         on_step("Starting the agent");
         STARTS_WITHIN

@@ -70,11 +70,13 @@ fn a_machine_with_only_the_package_restores_the_cluster() -> Result<()> {
     let unpacked = process::with_input(machine.command("tar")?.args(["-xC", "/mnt"]), &archive)?;
     ensure!(unpacked.status.success(), "{}", process::printed(&unpacked));
 
-    phases.phase("one command restores the cluster, and starts the agent");
+    phases.phase("one command restores the cluster, and starts the agent and the proxy");
+    machine.run("systemctl stop swarmer-entry")?;
     let printed = machine
         .run("timeout 300 swarmer restore /mnt/prod --key-file /mnt/recovery.key --yes 2>&1")
         .with_context(|| machine.journal().unwrap_or_default())?;
     ensure!(printed.contains("Starting the agent"), "{printed}");
+    machine.run("systemctl is-active swarmer-entry")?;
     let contents = format!(
         "cat {ROWS} && swarmer kv get motto && docker secret ls --format {{{{.Name}}}} && \
          docker service ls --format {{{{.Name}}}}"
