@@ -170,7 +170,7 @@ impl Page<'_> {
             accepts_gzip: encodings.is_some_and(|all| all.contains("gzip")),
             ..http_client::Request::new(head.method.as_str(), path, body.to_bytes())
         };
-        let node = path.strip_prefix(OF_NODE);
+        let node = head.uri.path().strip_prefix(OF_NODE);
         let answer = match node.filter(|_| self.connect.is_from_outside()) {
             Some(node) => self.ask_node(node, asked).await,
             None => self

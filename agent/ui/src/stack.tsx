@@ -1,6 +1,6 @@
 // One application: its URLs, services, volumes and jobs, its graphs and deploys, and its logs.
 import type { JSX } from "preact";
-import { ago, maintains, now, seesSwarm, seesVolumes, stale, status, useAnswer } from "./api";
+import { ago, hasLeader, maintains, now, seesSwarm, seesVolumes, stale, status, useAnswer } from "./api";
 import { BackUpButton, JobState, type Volume, useVolumeJob } from "./backups";
 import { type DeployEntry, LastDeploy, PollFailure } from "./deploy-result";
 import { Graphs } from "./graphs";
@@ -46,7 +46,7 @@ function VolumeTable({ stack, volumes, refresh }: { stack: string; volumes: Volu
           {volumes.map(({ name, home, services, newest, replication }) => (
             <tr key={name}>
               <td><a href={`#/volumes/${encodeURIComponent(name)}`} title={name}>{shortName(stack, name)}</a> {!services.length && <span class="tag">not in use</span>}</td>
-              <td class="dim"><div>{home && `on ${home}`}{replication?.enabled && (replication.risk ? ", not in sync" : `, in sync on ${replication.standby}`)}</div></td>
+              <td class="dim"><div>{home && `on ${home}`}{replication?.enabled && hasLeader.value && (replication.risk ? ", not in sync" : `, in sync on ${replication.standby}`)}</div></td>
               <td class="num dim">{newest ? `backed up ${ago(Math.max(1000, now.value - newest.time))} ago` : "no backup"}</td>
             </tr>
           ))}

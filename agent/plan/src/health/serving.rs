@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 use swarmer_core::model::{
     CheckStatus, ClusterStatus, Condition, FailingService, Finding, FindingCode, Lenient, Severity,
-    duration,
+    duration, is_alive,
 };
 use swarmer_core::proxy::names::Place;
 
@@ -71,17 +71,23 @@ impl Serving<'_> {
         let others = [&place.host, self.name].map(|subject| self.finding(subject, &URL_PROBLEMS));
         let others = others.into_iter().flatten();
         let finding = failed.or(others.min_by_key(|finding| finding.severity));
-        let is_down = failed.is_some() || self.diagnoses().count() == self.nodes.len();
         let severity = finding.map(|finding| finding.severity);
+        let living = self.status.members.iter().filter(|member| is_alive(member));
+        let stopped = living.map(|member| self.finding(&member.name, &[FindingCode::ProxyStopped]));
+        let stopped = Vec::from_iter(stopped);
+        let closed = stopped.iter().find_map(|finding| *finding);
+        let finding = finding.or(closed);
+        let is_down = failed.is_some() || self.diagnoses().count() == self.nodes.len();
         let condition = match health {
             _ if !self.status.has_leader() => Condition::Unknown,
             Health::Stopped => Condition::Stopped,
+            _ if closed.is_some() && stopped.iter().all(Option::is_some) => Condition::Failing,
             Health::Starting | Health::Healthy if is_down && severity.is_none() => {
                 Condition::Starting
             }
             _ if is_down || severity == Some(Severity::Fails) => Condition::Failing,
             Health::Failing => Condition::Warning,
-            _ if severity.is_some() => Condition::Warning,
+            _ if finding.is_some() => Condition::Warning,
             _ => Condition::Healthy,
         };
         let (reason, since) = match (condition, finding) {
@@ -151,6 +157,7 @@ pub fn catalog_health(
 #[cfg(test)]
 mod tests {
     use serde_json::json;
+    use swarmer_core::proxy::protocol::Trouble;
 
     use super::super::findings;
     use super::super::tests::{fails, report, whole};
@@ -192,7 +199,16 @@ mod tests {
         let mut no_certificate = whole();
         no_certificate.members[0].leader = true;
         report(&mut no_certificate.members[0], facts::PROXY_NAME_PROBLEMS, r#"[["shop.example.com", "x"]]"#);
+        let stopped = |count| {
+            let mut status = whole();
+            for member in status.members.iter_mut().take(count) {
+                report(member, facts::PROXY_TROUBLES, &json!([Trouble::Stopped]).to_string());
+            }
+            status
+        };
         for (case, status, nodes, health, problem, url) in [
+            ("a proxy has stopped", stopped(1), both, Health::Healthy, "", "warning"),
+            ("no proxy runs", stopped(9), both, Health::Healthy, "", "failing"),
             ("all is well", whole(), both, Health::Healthy, "", "healthy"),
             ("a wrong port", not_listening(2, false), both, Health::Healthy, refused, "failing"),
             ("one task is deaf", not_listening(1, false), both, Health::Healthy, refused, "warning"),
