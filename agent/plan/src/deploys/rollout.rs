@@ -315,7 +315,7 @@ impl Rollout {
         if let Some(failure) = failure(&services) {
             let since = *self.failing_since.get_or_insert(time.elapsed);
             return if time.elapsed.saturating_sub(since) >= CONFIRMED {
-                RolloutStep::Fail(failure)
+                RolloutStep::Fail(self.with_lost_ports(failure, observation))
             } else {
                 RolloutStep::Wait(vec![failure.reason])
             };
@@ -343,7 +343,9 @@ impl Rollout {
             }
         }
         if self.is_late(&services, unwritten.is_empty(), time) {
-            return RolloutStep::Fail(timeout(&services, &waiting));
+            return RolloutStep::Fail(
+                self.with_lost_ports(timeout(&services, &waiting), observation),
+            );
         }
         if ready.is_empty() {
             RolloutStep::Wait(waiting)

@@ -227,7 +227,9 @@ impl Planner<'_> {
             if self.options.recreates(present, spec) {
                 "The service is removed and created again, because its mode changes."
                     .clone_into(&mut changes.how);
-            } else if present.is_some_and(|present| spec.needs_two_updates(present))
+            } else if found
+                .service(name)
+                .is_some_and(|service| spec.needs_two_updates(service))
                 && changes.is_written()
             {
                 changes.how += " The replicas are replaced twice, and the ports in the routing mesh are closed in between.";

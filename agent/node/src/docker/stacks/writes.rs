@@ -253,14 +253,16 @@ impl LocalEngine {
                     image = Some(lasting_spec(&present).image().into());
                 }
                 spec.set_force_update(wanted);
-                if spec.needs_two_updates(present.spec()) {
-                    spec.remove_mesh_ports();
-                }
+
                 ("service update", update_path(&present, ""))
             }
         };
         if let Some(image) = image {
             spec.set_image(image);
+        }
+        spec.keep_port_order(&present);
+        if spec.needs_two_updates(&present) {
+            spec.remove_mesh_ports();
         }
         if !is_run(name) {
             self.writers(&spec)

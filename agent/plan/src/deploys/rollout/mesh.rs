@@ -1,6 +1,8 @@
 //! The second update of a service whose ports in the routing mesh change. `spec/mesh.rs` has the reason.
 
-use super::{Rollout, Services};
+use std::fmt::Write as _;
+
+use super::{Failure, Rollout, Services};
 use crate::deploys::readiness::Stage;
 use crate::spec::Service;
 use crate::stacks::observation::Observation;
@@ -17,6 +19,24 @@ impl Rollout {
                 .services
                 .iter()
                 .any(|service| self.lacks_ports(service))
+    }
+
+    /// Adds the services that a failure leaves between their two updates.
+    pub(super) fn with_lost_ports(
+        &self,
+        mut failure: Failure,
+        observation: &Observation,
+    ) -> Failure {
+        for service in &observation.services {
+            if self.applied.contains_key(service.name()) && self.lacks_ports(service) {
+                let name = service.name();
+                let _ = write!(
+                    failure.reason,
+                    "; new tasks of {name} publish no ports in the routing mesh until the next deploy or rollback"
+                );
+            }
+        }
+        failure
     }
 
     /// Makes a service due again once the last task with its earlier ports has stopped.

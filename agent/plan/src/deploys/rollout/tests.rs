@@ -478,3 +478,16 @@ fn changed_ports_are_written_when_the_tasks_with_the_earlier_ones_have_stopped()
     assert!(swarm.rollout.is_written(&swarm.seen));
     assert_eq!(swarm.run(20), (25, "succeed".to_owned()));
 }
+
+#[test]
+fn a_failure_between_the_two_updates_names_the_missing_ports() {
+    let mut web = replicated("web", 1);
+    web["Spec"]["EndpointSpec"]["Ports"] = json!([{ "PublishedPort": 8080, "TargetPort": 80 }]);
+    let mut swarm = Swarm::of(&[web]);
+    swarm.seen.services[0] = replicated("web", 1);
+    let step = swarm.step(100_000);
+    assert!(
+        step.starts_with("fail") && step.contains("new tasks of web publish no ports"),
+        "{step}"
+    );
+}
