@@ -106,10 +106,26 @@ impl Engine {
 
     /// `kill -9` of the engine and all its containers at once.
     pub fn kill(&mut self) -> Result<()> {
-        match self.process.take() {
-            Some(mut process) => process.kill_group(),
-            None => Ok(()),
-        }
+        let Some(mut process) = self.process.take() else {
+            return Ok(());
+        };
+        let group = process.pid().to_string();
+        process.kill_group()?;
+        // The containers outlive `unshare` for a moment. The first process of their PID namespace ends after them.
+        wait::until("the containers have ended", Duration::from_mins(1), || {
+            let living = process::output(Command::new("pgrep").args([
+                "--pgroup",
+                &group,
+                "--runstates",
+                "D,R,S",
+            ]))?;
+            ensure!(
+                living.status.code() == Some(1),
+                "{}",
+                process::printed(&living)
+            );
+            Ok(())
+        })
     }
 
     /// Sends a signal to `dockerd`, but not to its containers.
