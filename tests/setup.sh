@@ -491,6 +491,8 @@ soak)
     for module in django gunicorn psycopg2 pkg_resources; do
         [ -d /usr/lib/python3/dist-packages/$module ] || want "python3-$(echo $module | tr _ -)"
     done
+    # These compile the nftables modules of User-mode Linux.
+    for program in bc bison flex gcc-12; do have $program $program; done
     # The ARM64 program runs in an emulator, with Debian's C library for that CPU.
     have qemu-aarch64-static qemu-user-static
     [ -e /usr/aarch64-linux-gnu/lib/libc.so.6 ] || want libc6-arm64-cross
@@ -571,6 +573,8 @@ terraform)
 soak)
     newest_engine
     traefik
+    pinned target/uml-nftables "$(linux.uml --version 2>&1; sha256sum <"$here/tests/src/uml/nftables.sh")" \
+        "$here/tests/src/uml/nftables.sh" "$here/target/uml-nftables"
     ;;
 consul)
     # Consul's own command line, as a client.

@@ -47,7 +47,7 @@ PARTS = [
     Part("images", "^soak::images::|^cluster::images::faults::i1_no"),
     Part("partitions", "^soak::volumes::partitions::"),
     Part("volumes", "^soak::volumes::", weekly="^docker::volumes::"),
-    Part("applications", "^soak::up::(django|virtual_ips)::"),
+    Part("applications", "^soak::up::(django|real_kernel|virtual_ips)::"),
     Part("half-year", weekly="^soak::up::half_year::"),
     Part("deploys", "^soak::(stacks|up)::|::deploy_faults::"),
     Part("recovery", "^soak::recovery::", weekly="^docker::recovery::"),

@@ -31,6 +31,9 @@ pub const NEEDS: &[Need] = &[
     Need::Target(LIBRARY),
 ];
 
+/// Machines get these modules if `tests/setup.sh soak` has built them. Otherwise they cannot load the agent's tables.
+pub const NFTABLES: Need = Need::Target(MODULES);
+const MODULES: &str = "uml-nftables";
 /// `xstate.c` explains this library.
 const LIBRARY: &str = "uml/xstate.so";
 const INIT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/src/uml/init.sh");
@@ -92,6 +95,8 @@ impl Guest {
             format!("ADDRESS={address}"),
             format!("GATEWAY={gateway}"),
         ]);
+        let modules = Some(binary::target_directory()?.join(MODULES)).filter(|path| path.exists());
+        kernel.args(modules.map(|path| format!("NFTABLES={}", path.display())));
         // The machine's memory is a file in this directory.
         kernel.env("TMPDIR", "/run");
         kernel.env("LD_PRELOAD", binary::target_directory()?.join(LIBRARY));

@@ -38,6 +38,11 @@ while sleep 1; do
     [ -e /sys/class/net/swarmer-wg ] || ip link add swarmer-wg link eth0 type macvlan
     swarmer replication
 done";
+/// What it does with `swarmer-dead-tasks.path` and its service.
+const DEAD_TASKS: &str =
+    "while sleep 0.5; do [ ! -e /run/swarmer/dead-nodes ] || swarmer host dead-tasks; done";
+/// The package's additions to `docker.service`.
+const DOCKER_UNIT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../packer/deb/docker.conf");
 
 /// Starts the servers `s1`, `s2`, … and the workers `w1`, `w2`, …, and waits until their engines form a Swarm.
 pub fn start_cluster(
@@ -160,9 +165,11 @@ impl Guest {
             ln -sf {swarmer} /usr/bin/swarmer
             install -D {HANDLER} /usr/lib/swarmer/drbd-handler
             {WITHOUT_WIREGUARD}
+            sed -n 's|^ExecStartPre=-/sbin/||p' {DOCKER_UNIT} | sh
             exec >/dev/null 2>&1
             sh -c 'while :; do [ -e /run/agent-waits ] || swarmer agent; sleep 1; done' >/run/agent.log 2>&1 &
             sh -c '{REPLICATION}' >/run/replication.log 2>&1 &
+            sh -c '{DEAD_TASKS}' >/run/dead-tasks.log 2>&1 &
             (sh -c '{PROXY}' {swarmer} & wait) >/run/proxy.log 2>&1 &
             sh -c 'while :; do dockerd; sleep 2; done' >/run/docker.log 2>&1 &"
         ))

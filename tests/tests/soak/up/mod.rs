@@ -6,6 +6,7 @@ mod example;
 mod half_year;
 mod outside_images;
 mod previews;
+mod real_kernel;
 mod shop;
 mod two_operators;
 mod virtual_ips;
