@@ -27,7 +27,7 @@ pub enum Storage {
 section! {
     /// The names are those of Distribution's driver:
     /// <https://distribution.github.io/distribution/storage-drivers/s3/>
-    #[derive(Clone, Debug, PartialEq, Eq)]
+    #[derive(Clone, Debug, Default, PartialEq, Eq)]
     pub struct S3 {
         /// The bucket's name.
         pub bucket: String = text().expected("the bucket's name"),

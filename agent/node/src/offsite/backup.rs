@@ -43,6 +43,9 @@ impl Job<'_> {
     pub(super) async fn back_up(&self, requested: bool) -> Result<Vec<String>> {
         let short = self.begin().await?;
         let mut snapshots = self.repository.restic.claim(self.me).await?;
+        if let Err(error) = self.repository.restic.add_fast_offsite_key().await {
+            tracing::warn!(%error, "cannot add the key file that makes restic start faster");
+        }
         let gaps = if requested {
             self.refresh_volumes().await?
         } else {

@@ -12,7 +12,7 @@ use swarmer_runtime::task::Chain;
 use super::cluster_files::{self, Contents, DIRECTORY, MANIFEST};
 use crate::registry::checked_blobs;
 use crate::volumes::error::{Result, VolumeError, refused};
-use crate::volumes::record::{ADDRESS, Environment, PASSWORD};
+use crate::volumes::record::{ADDRESS, Environment, KEY_HINT, PASSWORD};
 use crate::volumes::{Restic, blocking};
 
 /// The only directory of a snapshot of the images.
@@ -42,9 +42,11 @@ impl Repository {
         environment.insert(ADDRESS.to_owned(), address.to_owned());
         environment.insert(PASSWORD.to_owned(), normal_key(key));
         let repository = Self::new(environment, work)?;
-        let opened = repository.restic.open_only().await;
-        opened.map_err(|error| repository.explain(Purpose::Restore, error))?;
-        Ok(repository)
+        let opened = repository.restic.fast_key().await;
+        let (id, _) = opened.map_err(|error| repository.explain(Purpose::Restore, error))?;
+        let mut environment = repository.environment;
+        environment.insert(KEY_HINT.to_owned(), id);
+        Self::new(environment, work)
     }
 
     /// Adds the likely mistake and the next step to an error from opening the repository.

@@ -4,11 +4,14 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use futures_util::{FutureExt as _, StreamExt as _, stream};
 use swarmer_core::state::State;
 use swarmer_plan::offsite::{
     FORMAT, Snapshot, VolumePart, backups, carry_over, copy_of, newest_backups, refresh,
 };
-use swarmer_plan::volumes::{AwaitedRestore, BACKUP_STATES, PINS, VOLUMES, VolumeRequest};
+use swarmer_plan::volumes::{
+    AwaitedRestore, BACKUP_STATES, PINS, VOLUMES, VolumeRequest, concurrency,
+};
 use swarmer_runtime::task::{Chain, clock};
 
 use super::backup::Draft;
@@ -151,6 +154,25 @@ impl Job<'_> {
         Ok(Source::External(part))
     }
 
+    /// The error says why the volume is absent, unless it merely has no backup.
+    async fn copy(&self, source: Source) -> std::result::Result<VolumePart, Option<String>> {
+        match source {
+            Source::NoBackup => Err(None),
+            Source::Unreadable(why) => Err(Some(why)),
+            Source::External(part) | Source::Copied(part) => Ok(part),
+            Source::Exported(part, directory, password) => {
+                let copied = self
+                    .repository
+                    .restic
+                    .copy_from(&directory, password, &part.snapshot)
+                    .await;
+                copied
+                    .map(|()| part)
+                    .map_err(|error| Some(Chain(&error).to_string()))
+            }
+        }
+    }
+
     /// Copies the volumes' snapshots. One volume that fails does not prevent the backup of everything else.
     pub(super) async fn store_volumes(
         &self,
@@ -161,21 +183,17 @@ impl Job<'_> {
     ) -> Result {
         let mut parts = BTreeMap::new();
         let mut absent = BTreeMap::new();
-        let mut is_listed = true;
-        for (name, source) in sources {
-            let part = match source {
-                Source::NoBackup => Err(None),
-                Source::Unreadable(why) => Err(Some(why)),
-                Source::External(part) | Source::Copied(part) => Ok(part),
-                Source::Exported(part, directory, password) => {
-                    is_listed = false;
-                    let restic = &self.repository.restic;
-                    match restic.copy_from(&directory, password, &part.snapshot).await {
-                        Ok(()) => Ok(part),
-                        Err(error) => Err(Some(Chain(&error).to_string())),
-                    }
-                }
-            };
+        let exported = sources.values().filter_map(|source| match source {
+            Source::Exported(part, ..) => Some(Some(part.bytes)),
+            _ => None,
+        });
+        let is_listed = exported.clone().next().is_none();
+        let limit = concurrency::at_once(exported);
+        let copies = sources
+            .into_iter()
+            .map(|(name, source)| self.copy(source).map(|part| (name, part)).boxed());
+        let mut copies = stream::iter(Vec::from_iter(copies)).buffer_unordered(limit);
+        while let Some((name, part)) = copies.next().await {
             match part {
                 Ok(part) => drop(parts.insert(name, part)),
                 Err(why) => drop(absent.insert(name, why)),

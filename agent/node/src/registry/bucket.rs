@@ -180,8 +180,11 @@ impl Bucket {
     }
 
     pub(super) async fn put_index(&self, index: &SavedIndex) -> Result<(), BucketError> {
-        let text = serde_json::to_vec(index)?;
-        self.store.put(&self.at(INDEX), text.into()).await?;
+        self.put_file(INDEX, serde_json::to_vec(index)?).await
+    }
+
+    pub(crate) async fn put_file(&self, name: &str, content: Vec<u8>) -> Result<(), BucketError> {
+        self.store.put(&self.at(name), content.into()).await?;
         Ok(())
     }
 

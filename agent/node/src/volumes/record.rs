@@ -11,6 +11,7 @@ use super::error::{Result, VolumeError, refused};
 const SEALED: &str = "a volume's secret";
 pub(crate) const ADDRESS: &str = "RESTIC_REPOSITORY";
 pub(crate) const PASSWORD: &str = "RESTIC_PASSWORD";
+pub(crate) const KEY_HINT: &str = "RESTIC_KEY_HINT";
 
 /// restic's environment variables.
 pub(crate) type Environment = BTreeMap<String, String>;

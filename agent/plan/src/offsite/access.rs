@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use swarmer_core::config::{S3, SecretSource};
+
 use crate::outbound::Obstacle;
 
 const KEY_DIGITS: usize = 64;
@@ -19,13 +21,48 @@ pub fn normal_address(address: &str) -> &str {
     }
 }
 
+/// Whether the password is one that a cluster has generated.
+pub fn is_recovery_key(password: &str) -> bool {
+    password.len() == KEY_DIGITS && password.bytes().all(|byte| byte.is_ascii_hexdigit())
+}
+
+/// The bucket of a repository at `s3:[SCHEME://]HOST/BUCKET/PATH`, if restic's environment has keys for it.
+pub fn s3_settings(address: &str, environment: &BTreeMap<String, String>) -> Option<S3> {
+    let location = address.strip_prefix("s3:")?;
+    let (scheme, location) = location.split_once("://").unwrap_or(("https", location));
+    let mut parts = location.splitn(3, '/');
+    let host = parts.next()?;
+    // Most providers name their hosts s3.REGION.DOMAIN.
+    let region = match Vec::from_iter(host.split('.'))[..] {
+        ["s3", region, _, _, ..] => region,
+        _ => "us-east-1",
+    };
+    let secret = |name: &str| {
+        Some(SecretSource::Literal(
+            environment.get(name)?.as_str().into(),
+        ))
+    };
+    Some(S3 {
+        bucket: parts.next()?.to_owned(),
+        rootdirectory: parts.next().map(str::to_owned),
+        region: environment
+            .get("AWS_DEFAULT_REGION")
+            .map_or(region, String::as_str)
+            .to_owned(),
+        regionendpoint: Some(format!("{scheme}://{host}")),
+        accesskey: Some(secret("AWS_ACCESS_KEY_ID")?),
+        secretkey: Some(secret("AWS_SECRET_ACCESS_KEY")?),
+        ..S3::default()
+    })
+}
+
 /// Accepts a recovery key that was pasted with its label, in quotes, in upper case or over several lines. Any other
 /// text is only trimmed, because an operator may have added a password with `restic key add`.
 pub fn normal_key(text: &str) -> String {
     let mut digits = text.to_ascii_lowercase();
     digits.retain(|character| !character.is_whitespace() && !"\"'\u{feff}".contains(character));
     let digits = digits.trim_start_matches("recoverykey:");
-    if digits.len() == KEY_DIGITS && digits.bytes().all(|byte| byte.is_ascii_hexdigit()) {
+    if is_recovery_key(digits) {
         digits.to_owned()
     } else {
         text.trim().to_owned()
@@ -131,6 +168,30 @@ pub fn advice(
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_bucket_is_found_in_restics_address() {
+        let keys = ["AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY"]
+            .map(|name| (name.to_owned(), "x".to_owned()));
+        let read = |address| {
+            let s3 = s3_settings(address, &keys.clone().into())?;
+            Some(format!(
+                "{} {} {} {:?}",
+                s3.regionendpoint?, s3.region, s3.bucket, s3.rootdirectory
+            ))
+        };
+        let regional = read("s3:s3.eu-west-1.amazonaws.com/backups/a/b");
+        assert_eq!(
+            regional.unwrap(),
+            r#"https://s3.eu-west-1.amazonaws.com eu-west-1 backups Some("a/b")"#
+        );
+        assert_eq!(
+            read("s3:http://minio:9000/backups").unwrap(),
+            "http://minio:9000 us-east-1 backups None"
+        );
+        assert_eq!(read("sftp:backup@host:/srv"), None);
+        assert_eq!(s3_settings("s3:host/backups", &BTreeMap::new()), None);
+    }
 
     #[test]
     fn an_address_loses_its_trailing_slashes() {

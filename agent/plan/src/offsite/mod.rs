@@ -12,7 +12,10 @@ mod retention;
 mod snapshots;
 mod volume_selection;
 
-pub use access::{Purpose, advice, connection_advice, is_same_server, normal_address, normal_key};
+pub use access::{
+    Purpose, advice, connection_advice, is_recovery_key, is_same_server, normal_address,
+    normal_key, s3_settings,
+};
 pub use manifest::{FORMAT, FileSum, ImagesPart, Manifest, VolumePart};
 pub use ownership::{Claim, OWNER_HOST, Owner, Ownership, ownership};
 pub use records::{

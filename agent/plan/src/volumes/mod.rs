@@ -14,6 +14,7 @@ mod backup_verification;
 mod compose;
 mod copied;
 
+pub mod concurrency;
 mod directory_check;
 mod enforcement;
 mod holdings;

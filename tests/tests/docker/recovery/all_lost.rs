@@ -24,6 +24,7 @@ fn one_command_restores_a_cluster_that_has_lost_all_machines() -> Result<()> {
     let certificate = site.deploy_shop()?;
     phases.phase("the shop runs");
     site.back_up()?;
+    site.has_a_fast_key()?;
     site.is_refused("--yes", "the original cluster is not gone")?;
     ensure!(
         output(&mut site.restore_command("--dry-run --ignore-running-servers")?)?

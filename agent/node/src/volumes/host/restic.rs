@@ -31,7 +31,7 @@ use crate::registry::Images;
 use crate::site::saved_environment;
 use crate::volumes::commands::{ResticCommand, Stored, Unlocked};
 use crate::volumes::error::{Result, refused};
-use crate::volumes::record::{ADDRESS, Environment};
+use crate::volumes::record::{ADDRESS, Environment, KEY_HINT};
 pub(crate) use locks::host_name;
 use process::{Finished, Weight};
 use swarmer_core::model::UnixMillis;
@@ -317,7 +317,7 @@ impl<'h> Restic<'h> {
             .env("TZ", "UTC");
         command.envs(saved_environment());
         command.envs(&self.environment);
-        command.envs(self.key_hint().map(|id| ("RESTIC_KEY_HINT", id)));
+        command.envs(self.key_hint().map(|id| (KEY_HINT, id)));
         command
     }
 

@@ -223,6 +223,23 @@ impl Site {
         Ok(())
     }
 
+    /// restic would silently use its slow key if it could not open the agent's.
+    pub(super) fn has_a_fast_key(&self) -> Result<()> {
+        let script = format!(
+            "restic -r {URL} --password-file {} --no-cache key list --key-hint $(cat /var/lib/swarmer/offsite/key-hint)",
+            self.file("key").display()
+        );
+        let keys = run(self
+            .cluster
+            .node("s1")
+            .command("sh")
+            .args(["-ec", &script])
+            .envs(CREDENTIALS))?;
+        let is_used = |line: &str| line.starts_with('*') && line.contains(" swarmer ");
+        ensure!(keys.lines().any(is_used), "{keys}");
+        Ok(())
+    }
+
     pub(crate) fn lose_all_machines(&self) -> Result<()> {
         self.originals
             .iter()

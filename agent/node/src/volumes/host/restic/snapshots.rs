@@ -10,6 +10,7 @@ use swarmer_core::model::UnixMillis;
 use swarmer_plan::offsite::Snapshot;
 use swarmer_runtime::task::clock;
 
+use super::fast_key::fast_key_in;
 use super::process::{self, Weight};
 use super::{ENDS_WITHIN, Restic, timeout};
 use crate::volumes::commands::Stored;
@@ -87,6 +88,9 @@ impl Restic<'_> {
             ("RESTIC_FROM_REPOSITORY".into(), from.display().to_string()),
             ("RESTIC_FROM_PASSWORD".into(), password),
         ]);
+        restic
+            .environment
+            .extend(fast_key_in(from).map(|id| ("RESTIC_FROM_KEY_HINT".into(), id)));
         let words = ["copy", "--quiet", snapshot];
         restic.run_locking(&words).await.map(drop)
     }

@@ -6,8 +6,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Instant;
 
 use futures_util::future::join_all;
+use futures_util::{FutureExt as _, StreamExt as _, stream};
 use swarmer_core::model::{NodeId, UnixMillis, duration};
-use swarmer_plan::volumes::{Backup, BackupSize, Volume, VolumeJobKind, pre_backup_services};
+use swarmer_plan::volumes::{
+    Backup, BackupSize, Volume, VolumeJobKind, concurrency, pre_backup_services,
+};
 use swarmer_runtime::task::clock;
 
 use super::maintenance::Attempt;
@@ -16,10 +19,6 @@ use crate::volumes::backup_state;
 use crate::volumes::commands::ContainerCommand;
 use crate::volumes::error::{Result, VolumeError, refused};
 use crate::volumes::jobs::transfer::{Transfer, are_still_unchanged, catch_up, live_passes};
-
-/// The parts of a job run concurrently if there are at most this many, and no volume exceeds [`SMALL_BYTES`].
-const SMALL_PARTS: usize = 3;
-const SMALL_BYTES: u64 = 100_000_000;
 
 #[derive(Clone, Copy, Debug)]
 enum Step {
@@ -78,9 +77,9 @@ pub(in crate::volumes::jobs) async fn run(groups: Vec<(Work, NodeId)>) {
     }
     in_turn(&mut parts, Step::Seal).await;
     in_turn(&mut parts, Step::Store(time)).await;
-    for part in parts {
-        part.finish(time).await;
-    }
+    let limit = limit(&parts);
+    let finished = Vec::from_iter(parts.into_iter().map(|part| part.finish(time).boxed()));
+    stream::iter(finished).buffer_unordered(limit).count().await;
 }
 
 /// Brings the mirrors to the state of one moment, and returns its time.
@@ -92,18 +91,17 @@ async fn capture(parts: &mut [Part], may_skip_pause: bool) -> UnixMillis {
     time
 }
 
+fn limit(parts: &[Part]) -> usize {
+    let volumes = parts.iter().flat_map(|part| part.before.values());
+    concurrency::at_once(volumes.map(|volume| volume.bytes))
+}
+
 /// For steps that run restic or copy much data. Afterwards, the parts that have failed so far are ended.
 async fn in_turn(parts: &mut Vec<Part>, step: Step) {
-    let mut volumes = parts.iter().flat_map(|part| part.before.values());
-    let is_small = parts.len() <= SMALL_PARTS
-        && volumes.all(|volume| volume.bytes.is_some_and(|bytes| bytes <= SMALL_BYTES));
-    if is_small {
-        at_once(parts, step).await;
-    }
+    let limit = limit(parts);
+    let steps = Vec::from_iter(parts.iter_mut().map(|part| part.take(step).boxed()));
+    stream::iter(steps).buffer_unordered(limit).count().await;
     for mut part in std::mem::take(parts) {
-        if !is_small {
-            part.take(step).await;
-        }
         match part.failure.take() {
             Some(error) => part.fail(error).await,
             None => parts.push(part),
