@@ -49,7 +49,7 @@ impl Spec {
         !wanted.is_empty() && differs && may_overlap
     }
 
-    /// Docker takes the same ports in another order for another list.
+    /// Sorts the ports as in the `present` service, because Docker treats a different order as a change of ports.
     pub fn keep_port_order(&mut self, present: &Service) {
         let earlier = present
             .spec()

@@ -253,7 +253,6 @@ impl LocalEngine {
                     image = Some(lasting_spec(&present).image().into());
                 }
                 spec.set_force_update(wanted);
-
                 ("service update", update_path(&present, ""))
             }
         };

@@ -21,7 +21,7 @@ impl Rollout {
                 .any(|service| self.lacks_ports(service))
     }
 
-    /// Adds the services that a failure leaves between their two updates.
+    /// Names in the failure each service that has had its first update, and so has no ports in the routing mesh.
     pub(super) fn with_lost_ports(
         &self,
         mut failure: Failure,

@@ -63,10 +63,10 @@ struct Part {
 /// Backs up each group through its backup server, and records the results.
 pub(in crate::volumes::jobs) async fn run(groups: Vec<(Work, NodeId)>) {
     let mut parts: Vec<Part> = groups.into_iter().map(Part::new).collect();
-    in_turn(&mut parts, Step::Prepare).await;
+    with_limit(&mut parts, Step::Prepare).await;
     let is_joint = parts.len() > 1;
     if is_joint {
-        in_turn(&mut parts, Step::CopyLive).await;
+        with_limit(&mut parts, Step::CopyLive).await;
     }
     let mut time = capture(&mut parts, true).await;
     if is_joint {
@@ -75,8 +75,8 @@ pub(in crate::volumes::jobs) async fn run(groups: Vec<(Work, NodeId)>) {
     if parts.iter().any(|part| part.has_missed_moment) {
         time = capture(&mut parts, false).await;
     }
-    in_turn(&mut parts, Step::Seal).await;
-    in_turn(&mut parts, Step::Store(time)).await;
+    with_limit(&mut parts, Step::Seal).await;
+    with_limit(&mut parts, Step::Store(time)).await;
     let limit = limit(&parts);
     let finished = Vec::from_iter(parts.into_iter().map(|part| part.finish(time).boxed()));
     stream::iter(finished).buffer_unordered(limit).count().await;
@@ -97,7 +97,7 @@ fn limit(parts: &[Part]) -> usize {
 }
 
 /// For steps that run restic or copy much data. Afterwards, the parts that have failed so far are ended.
-async fn in_turn(parts: &mut Vec<Part>, step: Step) {
+async fn with_limit(parts: &mut Vec<Part>, step: Step) {
     let limit = limit(parts);
     let steps = Vec::from_iter(parts.iter_mut().map(|part| part.take(step).boxed()));
     stream::iter(steps).buffer_unordered(limit).count().await;
