@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 /// Linux's size limit for the list of extended attribute names, and for each value.
 const LONGEST: usize = 64 * 1024;
 
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Debug, PartialEq, Serialize, Deserialize)]
 pub struct Attributes {
     owner: (u32, u32),
     mode: u32,

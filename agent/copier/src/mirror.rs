@@ -24,6 +24,8 @@ pub struct Mirror {
     directory: PathBuf,
     data: File,
     files: File,
+    /// The token with which the mirror was last sealed, for as long as it has the same content.
+    unchanged: Option<u64>,
 }
 
 fn name_of((device, inode): FileId) -> String {
@@ -43,8 +45,10 @@ impl Mirror {
             fs::create_dir_all(directory.join(DATA))?;
             fs::create_dir_all(directory.join(FILES))?;
         }
+        let unchanged = Self::token(directory);
         disk::remove(&directory.join(TOKEN)).map_err(io::Error::other)?;
         Ok(Self {
+            unchanged,
             directory: directory.to_owned(),
             data: File::open(directory.join(DATA))?,
             files: File::open(directory.join(FILES))?,
@@ -56,9 +60,46 @@ impl Mirror {
         remove_all(directory)
     }
 
-    pub fn apply(&self, changes: Vec<Change>) -> io::Result<()> {
+    /// Returns the token of the last seal, unless a change has altered the content or an attribute since.
+    pub fn token_if_unchanged(&self) -> Option<u64> {
+        self.unchanged
+    }
+
+    pub fn apply(&mut self, changes: Vec<Change>) -> io::Result<()> {
         self.check_free_space()?;
-        changes.into_iter().try_for_each(|change| match change {
+        for change in changes {
+            if self.unchanged.is_none() || !self.has(&change).unwrap_or(false) {
+                self.unchanged = None;
+                self.apply_one(change)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Whether applying the change would alter nothing. The sender repeats attributes when it cannot trust a ctime.
+    fn has(&self, change: &Change) -> io::Result<bool> {
+        Ok(match change {
+            Change::Version(version) => *version == VERSION,
+            Change::File(id, length, attributes) => {
+                let file = open_in(&self.files, name_of(*id).as_bytes(), OFlags::RDONLY)?;
+                let metadata = file.metadata()?;
+                metadata.len() == *length && Attributes::of(&file, &metadata)? == *attributes
+            }
+            Change::Attributes(path, attributes) => {
+                let metadata = open_in(&self.data, path, OFlags::PATH)?.metadata()?;
+                let present = if metadata.is_dir() {
+                    Attributes::of(&open_in(&self.data, path, OFlags::RDONLY)?, &metadata)?
+                } else {
+                    Attributes::basic(&metadata)
+                };
+                present == *attributes
+            }
+            Change::Block(..) | Change::Forget(_) | Change::Remove(_) | Change::Add(..) => false,
+        })
+    }
+
+    fn apply_one(&self, change: Change) -> io::Result<()> {
+        match change {
             Change::Version(VERSION) => Ok(()),
             Change::Version(_) => Err(io::Error::other(
                 "the sending node runs a newer version: upgrade this node",
@@ -77,7 +118,7 @@ impl Mirror {
             Change::Attributes(path, all) => {
                 (self.set(&path, &all)).map_err(|error| naming(&path, &error))
             }
-        })
+        }
     }
 
     pub fn sync(&self) -> io::Result<()> {

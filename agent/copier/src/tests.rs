@@ -278,17 +278,53 @@ fn v3_a_mirror_has_no_token_while_it_changes() {
 }
 
 #[test]
+fn v3_a_mirror_is_unchanged_only_if_no_content_name_or_attribute_differs() {
+    let mut pair = Pair::new();
+    fs::create_dir(pair.path("a")).unwrap();
+    fs::write(pair.path("a/rows"), "1").unwrap();
+    symlink("a/rows", pair.path("link")).unwrap();
+    pair.pass(false);
+    let changes = [
+        ("true", true),
+        (
+            "cat a/rows >copy; cat copy >a/rows; rm copy; touch -d @9 a/rows .",
+            false,
+        ),
+        ("printf 1 >a/rows; touch -d @9 a/rows", true),
+        ("printf 2 >a/rows; touch -d @9 a/rows", false),
+        ("truncate -s 9 a/rows; touch -d @9 a/rows", false),
+        ("chmod 600 a/rows", false),
+        ("chmod 700 a", false),
+        ("touch -h -d @9 link", false),
+        ("mv link other; touch -d @9 .", false),
+        ("rm other; touch -d @9 .", false),
+    ];
+    for (token, (script, is_unchanged)) in (0..).zip(changes) {
+        let directory = pair.disk.path().join("to");
+        pair.mirror.seal(token).unwrap();
+        pair.mirror = Mirror::open(&directory, true).unwrap();
+        let mut shell = Command::new("sh");
+        shell.args(["-ec", script]).current_dir(pair.path(""));
+        assert!(shell.status().unwrap().success());
+        pair.pass(false);
+        let found = pair.mirror.token_if_unchanged();
+        assert_eq!(found, is_unchanged.then_some(token), "{script}");
+    }
+}
+
+#[test]
 fn a_sender_can_not_write_outside_of_the_mirror() {
-    let pair = Pair::new();
+    let mut pair = Pair::new();
     fs::write(pair.path("mine"), "x").unwrap();
-    let outside = pair.path("").as_os_str().as_bytes().to_vec();
-    let apply = |change| pair.mirror.apply(vec![change]);
+    let from = pair.path("");
+    let outside = from.as_os_str().as_bytes().to_vec();
+    let mut apply = |change| pair.mirror.apply(vec![change]);
     apply(Change::Add(
         b"./out".to_vec(),
         FileKind::Symlink(outside.clone()),
     ))
     .unwrap();
-    let before = listing(&pair.path(""));
+    let before = listing(&from);
     for way in [&b"./out/"[..], b"./../../from/", &outside] {
         let path = |name: &[u8]| [way, name].concat();
         let other = attributes::Attributes::basic(&fs::metadata("/").unwrap());

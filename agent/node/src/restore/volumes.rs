@@ -2,8 +2,9 @@
 
 use std::collections::BTreeMap;
 
+use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use swarmer_core::model::size;
-use swarmer_plan::volumes::{AwaitedRestore, Volumes};
+use swarmer_plan::volumes::{AwaitedRestore, Volumes, concurrency};
 use swarmer_runtime::pki::DataKey;
 use swarmer_runtime::task::Chain;
 
@@ -29,7 +30,7 @@ pub(super) async fn verify(
     offsite: &Repository,
     on_step: OnStep<'_>,
 ) -> Result {
-    for (name, part) in &backups.parts {
+    let checks = backups.parts.iter().map(async |(name, part)| {
         on_step(&format!(
             "Verifying the backup of volume {name} ({})",
             size(part.bytes)
@@ -38,8 +39,10 @@ pub(super) async fn verify(
         let read = repository.read_all(&part.snapshot).await;
         read.map_err(|error| refusal(name, &error))?;
         tracing::info!(volume = name, "verified a volume's backup");
-    }
-    Ok(())
+        Ok(())
+    });
+    let limit = concurrency::at_once(backups.parts.values().map(|part| Some(part.bytes)));
+    stream::iter(checks).buffered(limit).try_collect().await
 }
 
 /// The records from which the agent restores the volumes.

@@ -142,6 +142,14 @@ pub fn refresh(all: &Volumes, pins: &Pins, since: UnixMillis) -> Refresh {
             refresh.request.push(name.clone());
         }
     }
+    // The volumes of a stack are requested together, so that their backups show one moment.
+    let stack_of = |name: &String| all.volumes.get(name)?.stack.as_ref();
+    let has_job = |name: &&String| all.volumes.get(*name).is_some_and(|it| it.job.is_some());
+    let busy = Vec::from_iter(refresh.waiting.iter().filter(has_job).filter_map(stack_of));
+    let is_busy = |name: &mut String| stack_of(name).is_some_and(|stack| busy.contains(&stack));
+    refresh
+        .waiting
+        .extend(refresh.request.extract_if(.., is_busy));
     refresh
 }
 
@@ -353,5 +361,11 @@ mod tests {
         assert_eq!(found.request, ["failed earlier", "old"]);
         assert_eq!(found.waiting, ["busy"]);
         assert!(found.failed.keys().eq(["failed"]));
+        for name in ["busy", "old"] {
+            all.volumes.get_mut(name).unwrap().stack = Some("shop".to_owned());
+        }
+        let found = refresh(&all, &pins, UnixMillis(10));
+        assert_eq!(found.request, ["failed earlier"]);
+        assert_eq!(found.waiting, ["busy", "old"]);
     }
 }

@@ -8,12 +8,12 @@ use crate::disk_limits;
 use serde::{Deserialize, Serialize};
 use swarmer_core::model::{UnixMillis, size};
 
+use super::concurrency;
 use super::pin_records::Pins;
 use super::placement::Placement;
 use super::records::{BlockedCode, Repository, Volume, VolumeJobKind};
 use super::scheduler::{Job, Next};
 use super::view::{Node, VolumesInput};
-use crate::spec::pins::groups;
 
 /// The pause after a failed attempt. Each attempt downloads the whole backup.
 const RETRY_AFTER: Duration = Duration::from_mins(1);
@@ -41,24 +41,23 @@ impl Pins {
     }
 }
 
-/// Returns the decision for a group that waits for its backup, and `None` for any other group.
-///
-/// One group is restored at a time, because each restore changes the free space that the next decision depends on.
-pub(super) fn next(view: &VolumesInput<'_>, names: &BTreeSet<String>) -> Option<Next> {
-    let decision = decide(view, names)?;
-    let all = &view.volumes.volumes;
-    let is_restoring = |volume: &Volume| matches!(volume.job, Some((VolumeJobKind::Restore, _)));
-    let first = groups(all.keys(), view.services)
-        .into_iter()
-        .find(|group| matches!(decide(view, group), Some(Next::Start(_))));
-    let must_queue = all.values().any(is_restoring) || first.as_ref() != Some(names);
-    Some(match decision {
-        Next::Start(_) if must_queue => Next::Nothing,
-        decision => decision,
-    })
+/// Only small volumes are restored at once, because each restore changes the free space that the next decision
+/// depends on.
+fn must_queue(view: &VolumesInput<'_>, names: &BTreeSet<String>) -> bool {
+    let all = view.volumes.volumes.iter();
+    let restore = |volume: &Volume| {
+        volume
+            .job
+            .filter(|(kind, _)| *kind == VolumeJobKind::Restore)
+    };
+    let running = BTreeSet::from_iter(all.clone().filter_map(|(_, volume)| restore(volume)));
+    let together = all.filter(|(name, volume)| restore(volume).is_some() || names.contains(*name));
+    let sizes = together.map(|(name, volume)| Some(view.pins.awaited(name, volume)?.bytes));
+    running.len() >= concurrency::at_once(sizes).min(concurrency::RESTORES_AT_ONCE)
 }
 
-fn decide(view: &VolumesInput<'_>, names: &BTreeSet<String>) -> Option<Next> {
+/// Returns the decision for a group that waits for its backup, and `None` for any other group.
+pub(super) fn next(view: &VolumesInput<'_>, names: &BTreeSet<String>) -> Option<Next> {
     let volumes = || {
         let all = view.volumes.volumes.iter();
         all.filter(|(name, _)| names.contains(*name))
@@ -101,6 +100,10 @@ fn decide(view: &VolumesInput<'_>, names: &BTreeSet<String>) -> Option<Next> {
         unmet.or_else(|| lack_of_space(server, node, bytes))
     };
     let suitable = candidates.clone().filter(|node| objection(node).is_none());
+    // Rating the nodes is slow for a stack with many volumes.
+    if must_queue(view, names) && suitable.clone().next().is_some() {
+        return Some(Next::Nothing);
+    }
     let placement = Placement::new(view, names);
     Some(
         match suitable.max_by_key(|node| (placement.rate(node), usable(node))) {

@@ -135,7 +135,8 @@ pub(super) fn hold(held: &mut Vec<Shrinkage>, new: &Shrinkage) {
     held.push(new.clone());
 }
 
-/// Returns the backups that are [`kept`] or `held`.
+/// Returns the backups that are [`kept`] or `held`, and those that have made their snapshots. A snapshot's ID names the
+/// first backup that refers to it, and restic's cleanup goes by that backup's time.
 pub fn kept_or_held(
     backups: &[Backup],
     retention: Retention,
@@ -144,7 +145,10 @@ pub fn kept_or_held(
 ) -> Vec<Backup> {
     let usual = kept(backups, retention, short);
     let is_held = |backup: &Backup| held.iter().any(|shrinkage| shrinkage.backup == backup.time);
-    let stays = |backup: &&Backup| usual.contains(backup) || is_held(backup);
+    let is_wanted = |backup: &Backup| usual.contains(backup) || is_held(backup);
+    let wanted = backups.iter().filter(|backup| is_wanted(backup));
+    let mut snapshots: BTreeSet<&String> = wanted.map(|backup| &backup.snapshot).collect();
+    let stays = |backup: &&Backup| snapshots.remove(&backup.snapshot) || is_wanted(backup);
     backups.iter().filter(stays).cloned().collect()
 }
 
@@ -164,7 +168,7 @@ pub fn kept(backups: &[Backup], retention: Retention, short: bool) -> Vec<Backup
         .filter(|copy| now - copy.time < Duration::from_hours(7 * 24));
     let recent = newest().take(last).chain(asked.take(last));
     let recent = recent.chain(of_deploys.take(last));
-    let mut staying: BTreeSet<_> = recent.map(|copy| &copy.snapshot).collect();
+    let mut staying: Vec<&Backup> = recent.collect();
     for (length, count) in retention.counts().into_iter().enumerate() {
         let periods = backups
             .chunk_by(|backup, next| periods(backup.time)[length] == periods(next.time)[length]);
@@ -172,9 +176,9 @@ pub fn kept(backups: &[Backup], retention: Retention, short: bool) -> Vec<Backup
             .rev()
             .take(count.min(most))
             .filter_map(<[Backup]>::last);
-        staying.extend(lasts.map(|copy| &copy.snapshot));
+        staying.extend(lasts);
     }
-    let stays = |copy: &&Backup| staying.contains(&copy.snapshot);
+    let stays = |copy: &&Backup| staying.contains(copy);
     backups.iter().filter(stays).cloned().collect()
 }
 
@@ -222,6 +226,24 @@ mod tests {
             hold(&mut held, &new);
         }
         assert!(held.iter().map(|one| one.backup.0).eq([1, 2, 3, 6]));
+    }
+
+    #[test]
+    fn backups_that_share_a_snapshot_expire_but_the_first_one_stays() {
+        let mut backups = Vec::new();
+        for minute in 0..50 {
+            backups.push(Backup {
+                time: UnixMillis::from_secs(minute * 60),
+                snapshot: (minute / 20).to_string(),
+                paused: 0,
+                asked: false,
+                before_deploy: false,
+                skipped_command: false,
+            });
+            backups = kept_or_held(&backups, Retention::default(), false, &[]);
+        }
+        let minutes = backups.iter().map(|backup| backup.time.as_secs() / 60);
+        assert_eq!(Vec::from_iter(minutes), [40, 46, 47, 48, 49]);
     }
 
     #[test]

@@ -67,6 +67,14 @@ pub struct BackupHealth {
     pub thinned: Option<Thinning>,
 }
 
+impl BackupHealth {
+    /// Whether no problem of the repository is known.
+    pub fn is_intact(&self) -> bool {
+        let failures = [&self.damage, &self.check_failure, &self.cleanup_failure];
+        self.incomplete.is_empty() && failures.iter().all(|failure| failure.is_none())
+    }
+}
+
 /// The last time that backups were deleted early because the repository's disk was nearly full.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Thinning {

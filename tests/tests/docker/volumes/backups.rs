@@ -335,6 +335,7 @@ fn v3_a_damaged_repository_is_repaired_and_the_backup_before_a_shrinkage_is_held
     until(&cluster, "the volume is pinned", || {
         swarmer(&cluster, "volume backup files --every off")
     })?;
+    an_unchanged_volume_keeps_its_snapshot(&cluster)?;
     swarmer(&cluster, &format!("volume backup files --to {REPOSITORY}"))?;
     let wrong = "volume backup files --every 1h --to /mnt/share";
     is_refused(&cluster, wrong, "The new backup settings were not saved")?;
@@ -368,6 +369,19 @@ fn v3_a_damaged_repository_is_repaired_and_the_backup_before_a_shrinkage_is_held
 
     phases.phase("a volume with another key adopts the repository");
     super::adoption::adopt_and_restore(&cluster, REPOSITORY, &key)
+}
+
+fn an_unchanged_volume_keeps_its_snapshot(cluster: &Cluster) -> Result<()> {
+    let back_up = || {
+        swarmer(cluster, "volume backup files")?;
+        anyhow::Ok(about(cluster, "files")?["newest"].take())
+    };
+    let first = back_up()?;
+    let second = back_up()?;
+    ensure!(first["snapshot"] == second["snapshot"] && first["time"] != second["time"]);
+    sh(cluster, "s1", &format!("chmod 600 {FILES}/table"))?;
+    ensure!(back_up()?["snapshot"] != first["snapshot"]);
+    Ok(())
 }
 
 /// The volume `files` is empty. `checksum` ends with the checksum of the table in its `backup`.

@@ -8,6 +8,7 @@ use swarmer_core::state::State;
 use swarmer_plan::deploys::DEPLOYS;
 use swarmer_plan::deploys::verdict::verdict_of;
 use swarmer_plan::spec::pins::{ServiceVolumes, groups};
+use swarmer_plan::volumes::concurrency::RESTORES_AT_ONCE;
 use swarmer_plan::volumes::{
     Failure, Job, Next, Volume, VolumeJobKind, Volumes, VolumesInput, backup_that_delays_start,
     joins_backup, next,
@@ -20,10 +21,9 @@ use crate::volumes::error::{Result, VolumeError};
 use crate::volumes::jobs::Work;
 use crate::volumes::{pinning, record};
 
-/// Backups share the network and the disks with services. A requested one may run in addition.
+/// Backups share the network and the disks with services, and scheduled ones yield to restores. A requested one may
+/// run in addition.
 const BACKUPS_AT_ONCE: usize = 2;
-/// Each restore runs restic, and a dead node may have had many volumes.
-const RESTORES_AT_ONCE: usize = 4;
 
 type Group = BTreeSet<String>;
 
@@ -111,19 +111,21 @@ impl Coordinator {
             .iter()
             .filter_map(|name| view.volumes.volumes.get(name));
         let is_requested = volumes.any(|volume| volume.request.is_some());
-        let (kind, limit) = match &decision {
-            Next::Start(job @ Job::Backup { .. }) => {
-                (job.kind(), BACKUPS_AT_ONCE + usize::from(is_requested))
-            }
-            Next::Start(job @ Job::Restore { .. }) => (job.kind(), RESTORES_AT_ONCE),
-            _ => return decision,
+        let running = |kind| {
+            self.running
+                .values()
+                .filter(|(other, _)| *other == kind)
+                .count()
         };
-        let running = self.running.values().filter(|(other, _)| *other == kind);
-        if running.count() < limit {
-            decision
-        } else {
-            Next::Nothing
-        }
+        let backups = running(VolumeJobKind::Backup);
+        let restores = running(VolumeJobKind::Restore);
+        let has_room = match &decision {
+            Next::Start(Job::Backup { .. }) if is_requested => backups <= BACKUPS_AT_ONCE,
+            Next::Start(Job::Backup { .. }) => backups + restores < BACKUPS_AT_ONCE,
+            Next::Start(Job::Restore { .. }) => restores < RESTORES_AT_ONCE,
+            _ => true,
+        };
+        if has_room { decision } else { Next::Nothing }
     }
 
     /// Records the decision and starts its job, unless the volumes have changed in the meantime. The `companions` are

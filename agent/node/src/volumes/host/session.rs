@@ -273,7 +273,10 @@ impl Session<'_> {
     async fn copier(&mut self, order: CopierCommand, sink: &mut FrameSink) -> Result<Value> {
         match order {
             CopierCommand::Token => {
-                return Ok(json!(Mirror::token(&self.directory()?.path(MIRROR))));
+                return Ok(json!(match &self.mirror {
+                    Some(open) => open.token_if_unchanged(),
+                    None => Mirror::token(&self.directory()?.path(MIRROR)),
+                }));
             }
             CopierCommand::Send(token) => {
                 let token = token.filter(|_| !self.sends_restored);
@@ -308,7 +311,7 @@ impl Session<'_> {
                 };
                 return self.on_disk(space).await;
             }
-            CopierCommand::Sync => self.on_mirror(Mirror::sync).await?,
+            CopierCommand::Sync => self.on_mirror(|mirror| mirror.sync()).await?,
             CopierCommand::Seal(token) => {
                 let sides = (self.sender.take(), self.mirror.take());
                 self.on_disk(move |directory| match sides {
@@ -359,10 +362,10 @@ impl Session<'_> {
 
     async fn on_mirror(
         &mut self,
-        work: impl FnOnce(&Mirror) -> io::Result<()> + Send + 'static,
+        work: impl FnOnce(&mut Mirror) -> io::Result<()> + Send + 'static,
     ) -> Result {
-        let mirror = self.mirror.take().ok_or_else(out_of_turn)?;
-        let done = self.on_disk(move |_| Ok(work(&mirror).map(|()| mirror)?));
+        let mut mirror = self.mirror.take().ok_or_else(out_of_turn)?;
+        let done = self.on_disk(move |_| Ok(work(&mut mirror).map(|()| mirror)?));
         self.mirror = Some(done.await?);
         Ok(())
     }

@@ -82,7 +82,16 @@ impl Transfer {
 
     /// Ends the transfer so that the next one can build on the mirror.
     pub(super) async fn seal(&mut self) -> Result {
-        let token = random::u64();
+        self.seal_with(random::u64()).await
+    }
+
+    /// Whether the mirror still has exactly the content with which it was sealed with `token`.
+    pub(super) async fn is_unchanged_since(&mut self, token: u64) -> Result<bool> {
+        Ok(self.to.copier::<Option<u64>>(CopierCommand::Token).await? == Some(token))
+    }
+
+    /// No other seal of the volume may have used this `token`.
+    pub(super) async fn seal_with(&mut self, token: u64) -> Result {
         self.to.copier::<()>(CopierCommand::Seal(token)).await?;
         self.from.copier(CopierCommand::Seal(token)).await
     }

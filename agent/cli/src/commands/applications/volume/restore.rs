@@ -153,7 +153,7 @@ async fn time_in_stack(
 ) -> Result<Option<UnixMillis>, Failure> {
     let find = |details: &VolumeDetails| {
         let mut backups = details.backups.iter();
-        let found = backups.rfind(|backup| backup.snapshot.starts_with(id));
+        let found = backups.find(|backup| backup.snapshot.starts_with(id));
         found.map(|backup| backup.time)
     };
     let stack = &details.summary.stack;

@@ -97,12 +97,12 @@ fn complete_backups(api: &Api, names: &BTreeSet<String>) -> Result<CompleteBacku
     Ok(complete)
 }
 
-/// Chooses the backups from the same moment as the one with this ID.
+/// Chooses the backups from the moment at which the snapshot with this ID was made.
 fn by_id((all, names): &Selection, id: &str) -> Result<RestoreChoice, Problem> {
     let volumes = all.select(names);
     let backups = volumes.values().flat_map(|volume| &volume.backups);
     let named = backups.filter(|backup| backup.snapshot.starts_with(id));
-    let time = named.map(|backup| backup.time).max().ok_or_else(|| {
+    let time = named.map(|backup| backup.time).min().ok_or_else(|| {
         Problem::Missing(format!(
             "no volume of the stack has a backup {id:?}: `swarmer volume ls VOLUME` lists the backups of a volume"
         ))

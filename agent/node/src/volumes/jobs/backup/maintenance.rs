@@ -33,18 +33,24 @@ fn failure(earlier: Option<&Failure>, why: String) -> Failure {
 }
 
 impl Work {
-    /// Follows a backup that has been recorded. `previous` is the time of the backup before it. Returns whether all
+    /// Follows a backup that has been recorded. `earlier` has the backups from before it. Returns whether all
     /// restic commands have finished.
     pub(super) async fn maintain(
         &mut self,
         attempt: Attempt<'_>,
-        previous: Option<UnixMillis>,
+        earlier: &[Backup],
         short: bool,
     ) -> bool {
+        let previous = earlier.last().map(|backup| backup.time);
         let is_new_period =
             previous.is_some_and(|then| !then.shares_period(attempt.time, PRUNE_EVERY));
+        let prune = short || is_new_period;
+        let snapshots =
+            |all: &[Backup]| BTreeSet::from_iter(all.iter().map(|it| it.snapshot.clone()));
+        let present = self.volume(attempt.volume).map(|it| snapshots(&it.backups));
+        let is_tidy = !prune && present.is_ok_and(|present| present == snapshots(earlier));
         // This comes first, so that the check does not find damage in snapshots that have expired.
-        let mut deleted = self.delete_expired(attempt, short || is_new_period).await;
+        let mut deleted = is_tidy || self.delete_expired(attempt, prune).await;
         let repair = |work: &Self| work.state(attempt.volume).ok()?.repair_attempt;
         let last_repair = repair(self);
         let verified = self.verify(attempt).await;
@@ -90,7 +96,14 @@ impl Work {
         let slice = slice.filter(|_| new.is_some());
         let health = &state.health;
         let is_suspect = new.is_none() || health.damage.is_some() || health.check_failure.is_some();
-        if slice.is_none() && !attempt.requested && !is_suspect {
+        // A request has checked the structure of this very snapshot within the hour.
+        let is_checked = volume.backups.iter().any(|backup| {
+            let is_same = new
+                .as_ref()
+                .is_some_and(|new| new.snapshot == backup.snapshot && new != backup);
+            is_same && backup.asked && backup.time.shares_period(attempt.time, PRUNE_EVERY)
+        });
+        if slice.is_none() && (!attempt.requested || is_checked) && !is_suspect {
             return Ok(());
         }
         let mut found: Option<Damage> = self

@@ -33,7 +33,8 @@ enum Step {
     FinalPass,
     /// Finds out whether volumes whose containers were not paused have changed around the moment of the backup.
     CheckUnpaused,
-    Seal,
+    /// The mirrors' token is the backup's time, by which the next job recognizes an unchanged volume.
+    Seal(UnixMillis),
     /// Stores and records the backups, with this time.
     Store(UnixMillis),
 }
@@ -57,6 +58,8 @@ struct Part {
     paused: u64,
     /// The mirrors may not show the same moment as those of the other parts.
     has_missed_moment: bool,
+    /// The time of the backups that the mirrors still equal. Their snapshots then serve for the new ones too.
+    repeats: Option<UnixMillis>,
     failure: Option<VolumeError>,
 }
 
@@ -75,7 +78,11 @@ pub(in crate::volumes::jobs) async fn run(groups: Vec<(Work, NodeId)>) {
     if parts.iter().any(|part| part.has_missed_moment) {
         time = capture(&mut parts, false).await;
     }
-    with_limit(&mut parts, Step::Seal).await;
+    with_limit(&mut parts, Step::Seal(time)).await;
+    // A snapshot's ID selects the backups of a whole stack, so all volumes repeat the same moment, or none does.
+    if parts.iter().any(|part| part.repeats != parts[0].repeats) {
+        parts.iter_mut().for_each(|part| part.repeats = None);
+    }
     with_limit(&mut parts, Step::Store(time)).await;
     let limit = limit(&parts);
     let finished = Vec::from_iter(parts.into_iter().map(|part| part.finish(time).boxed()));
@@ -131,6 +138,7 @@ impl Part {
             paused_at: None,
             paused: 0,
             has_missed_moment: false,
+            repeats: None,
             failure: None,
         }
     }
@@ -160,7 +168,7 @@ impl Part {
             Step::Pause => self.pause().await,
             Step::FinalPass => self.final_pass().await,
             Step::CheckUnpaused => self.check_unpaused().await,
-            Step::Seal => self.seal().await,
+            Step::Seal(time) => self.seal(time).await,
             Step::Store(time) => self.store(time).await,
         };
         if let Err(error) = done {
@@ -232,9 +240,15 @@ impl Part {
         Ok(())
     }
 
-    async fn seal(&mut self) -> Result {
+    async fn seal(&mut self, time: UnixMillis) -> Result {
+        self.repeats = self.work.repeatable_backup()?;
         for transfer in &mut self.transfers {
-            transfer.seal().await?;
+            if let Some(previous) = self.repeats
+                && !transfer.is_unchanged_since(previous.0).await?
+            {
+                self.repeats = None;
+            }
+            transfer.seal_with(time.0).await?;
             let counter = self.work.count_backup(&transfer.volume).await;
             self.counters.insert(transfer.volume.clone(), counter);
         }
@@ -250,7 +264,12 @@ impl Part {
         let mut new = NewBackups::new();
         for transfer in &self.transfers {
             let attempt = self.attempt(&transfer.volume, time);
-            let stored = match self.work.store(attempt).await {
+            let stored = if self.repeats.is_some() {
+                self.work.newest_stored(&transfer.volume)
+            } else {
+                self.work.store(attempt).await
+            };
+            let stored = match stored {
                 Ok(stored) => stored,
                 Err(error) => {
                     (self.work.examine_failure(attempt, &error, host.as_deref())).await;
@@ -296,9 +315,12 @@ impl Part {
 
     async fn finish(mut self, time: UnixMillis) {
         for (name, volume) in &self.before {
-            let previous = volume.backups.last().map(|backup| backup.time);
             let attempt = self.attempt(name, time);
-            if self.work.maintain(attempt, previous, self.short).await {
+            if self
+                .work
+                .maintain(attempt, &volume.backups, self.short)
+                .await
+            {
                 self.work.record_finished(name, self.host.as_deref()).await;
             }
         }

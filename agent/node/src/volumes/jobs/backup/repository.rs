@@ -1,10 +1,14 @@
 //! A backup job's access to the restic repositories of its volumes, and to their recorded state.
 
+use std::collections::BTreeSet;
+
 use serde::de::DeserializeOwned;
+use swarmer_core::model::UnixMillis;
 use swarmer_plan::volumes::{BackupState, Volume};
 
 use super::Work;
 use super::maintenance::Attempt;
+use crate::registry::has_snapshot;
 use crate::volumes::commands::{ResticCommand, Stored, Unlocked, VolumeCommand};
 use crate::volumes::error::{Result, VolumeError};
 use crate::volumes::{backup_state, record};
@@ -69,6 +73,35 @@ impl Work {
                 .await?;
         }
         Ok((short, answer.host))
+    }
+
+    /// The time of the volumes' newest backups, if the next ones may refer to the same snapshots. A repository outside
+    /// the cluster is restored by the times of its snapshots, so it gets a snapshot for each backup.
+    pub(super) fn repeatable_backup(&self) -> Result<Option<UnixMillis>> {
+        let state = self.context.store.state();
+        let mut times = BTreeSet::new();
+        for (name, volume) in &self.volumes {
+            let is_usable = volume.repository.is_own()
+                && !volume.changes_repository()
+                && self.state(name)?.health.is_intact();
+            let newest = volume.backups.last();
+            let newest = newest.filter(|it| is_usable && has_snapshot(&state, name, &it.snapshot));
+            times.insert(newest.map(|backup| backup.time));
+        }
+        Ok(times.pop_first().flatten().filter(|_| times.is_empty()))
+    }
+
+    /// The snapshot of the volume's newest backup.
+    pub(super) fn newest_stored(&self, name: &str) -> Result<Stored> {
+        let newest = self.volume(name)?.backups.last();
+        let newest = newest.ok_or_else(|| VolumeError::Unknown(name.to_owned()))?;
+        let mut sizes = self.state(name)?.sizes.into_iter();
+        Ok(Stored {
+            snapshot: newest.snapshot.clone(),
+            files: sizes
+                .find(|size| size.time == newest.time)
+                .and_then(|size| size.files),
+        })
     }
 
     /// Stores the mirror in the repository.
