@@ -112,12 +112,11 @@ pub fn serve_plain(
 
 /// HTTP over TLS, for members, operators, and clients with a token.
 pub fn serve_tls(
-    listener: impl Into<ListenerSet>,
+    listener: ListenerSet,
     tls: Tls,
     server: Arc<Server>,
     shutdown: Shutdown,
 ) -> BoxFuture<'static, ()> {
-    let listener = listener.into();
     Box::pin(async move {
         let limits = ConnectionLimits::new(KNOWN, (UNKNOWN, UNKNOWN_PER_ADDRESS));
         let stop = shutdown.clone();

@@ -59,7 +59,10 @@ async fn a_join_on_a_channel_from_before_the_server_was_a_member_reaches_the_clu
     let config = tls::join_server_config(&NodeKey::generate().unwrap()).unwrap();
     let pick: PickConfig = Arc::new(move |_| Some(Arc::clone(&config)));
     let handler = Arc::clone(&server) as Arc<dyn Handler>;
-    let _ = task::spawn("rpc", rpc::serve(listener, pick, handler, Shutdown::new()));
+    let _ = task::spawn(
+        "rpc",
+        rpc::serve(listener.into(), pick, handler, Shutdown::new()),
+    );
 
     let mut member = member(1, Role::Server);
     let name = member.name.to_string();

@@ -103,14 +103,15 @@ impl Incoming {
     }
 }
 
-/// Accepts connections until `shutdown` begins.
+/// Accepts connections until `shutdown` begins. A generic function would be compiled in its caller's crate, which is
+/// optimized for size.
 pub fn serve(
-    listener: impl Into<ListenerSet>,
+    listener: ListenerSet,
     pick: PickConfig,
     handler: Arc<dyn Handler>,
     shutdown: Shutdown,
 ) -> BoxFuture<'static, ()> {
-    Box::pin(accept(listener.into(), pick, handler, shutdown))
+    Box::pin(accept(listener, pick, handler, shutdown))
 }
 
 async fn accept(

@@ -100,7 +100,10 @@ impl Port {
         let echo = Arc::new(echo);
         let shutdown = Shutdown::new();
         let handler = Arc::clone(&echo) as Arc<dyn Handler>;
-        let _ = task::spawn("port", serve(listener, pick, handler, shutdown.clone()));
+        let _ = task::spawn(
+            "port",
+            serve(listener.into(), pick, handler, shutdown.clone()),
+        );
         Self {
             address,
             echo,

@@ -57,7 +57,10 @@ async fn follower(batch: usize) -> (Arc<Follower>, Line) {
         connections: AtomicUsize::new(0),
     });
     let handler = Arc::clone(&follower) as Arc<dyn Handler>;
-    let _ = task::spawn("follower", serve(listener, pick, handler, Shutdown::new()));
+    let _ = task::spawn(
+        "follower",
+        serve(listener.into(), pick, handler, Shutdown::new()),
+    );
     let dialed = dial(address, join_client_config().unwrap(), SOON)
         .await
         .unwrap();

@@ -132,7 +132,10 @@ async fn the_tls_port_accepts_certificates_and_tokens() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
     let api = Arc::clone(&agent.server);
-    let _serving = task::spawn("https", serve_tls(listener, tls, api, Shutdown::new()));
+    let _serving = task::spawn(
+        "https",
+        serve_tls(listener.into(), tls, api, Shutdown::new()),
+    );
     let worker = authority.client(Some(worker));
     let person = authority.client(Some(person));
     let removed = authority.client(Some(removed));
@@ -187,7 +190,10 @@ async fn t9_a_connection_ends_with_its_certificate() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
     let api = Arc::clone(&agent.server);
-    let _serving = task::spawn("https", serve_tls(listener, tls, api, Shutdown::new()));
+    let _serving = task::spawn(
+        "https",
+        serve_tls(listener.into(), tls, api, Shutdown::new()),
+    );
     let connector = tokio_rustls::TlsConnector::from(authority.client(Some(person)));
     let name = ServerName::try_from("localhost").unwrap();
     let stream = TcpStream::connect(address).await.unwrap();
