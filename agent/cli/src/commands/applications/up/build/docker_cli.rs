@@ -44,7 +44,7 @@ const PING_INTERVAL: Duration = Duration::from_secs(5);
 const MISSED_PINGS: u32 = 4;
 
 pub(super) struct DockerCli {
-    has_buildx: bool,
+    needs_buildx: bool,
     /// Without a node's engine, docker uses the engine that the user has configured.
     node: Option<Engine>,
     /// The site settings of the cluster's nodes.
@@ -61,7 +61,7 @@ enum Outcome {
 }
 
 impl DockerCli {
-    /// Checks that the programs for a build are installed.
+    /// Checks that docker is installed. Starting buildx is slow, so only a failed build looks for it.
     pub(super) async fn find(site: SiteStatus) -> Result<Self, Failure> {
         refuse_snap()?;
         let version = Command::new("docker").arg("--version").output().await;
@@ -69,14 +69,10 @@ impl DockerCli {
             let found = format!("cannot run the docker command, which builds need: {error}");
             Failure::new(found, INSTALL)
         })?;
-        let has_buildx = needs_buildx(&String::from_utf8_lossy(&version.stdout))?;
-        if has_buildx && !succeeds(&["buildx", "version"]).await {
-            let found =
-                "Docker's buildx plugin, which builds need, is not installed on this machine";
-            return Err(Failure::new(found, INSTALL));
-        }
+        let needs_buildx = needs_buildx(&String::from_utf8_lossy(&version.stdout))?;
+
         Ok(Self {
-            has_buildx,
+            needs_buildx,
             node: None,
             site,
         })
@@ -84,7 +80,7 @@ impl DockerCli {
 
     pub(super) fn on_node(&self, engine: &Engine) -> Self {
         Self {
-            has_buildx: self.has_buildx,
+            needs_buildx: self.needs_buildx,
             node: Some(engine.clone()),
             site: self.site.clone(),
         }
@@ -118,13 +114,17 @@ impl DockerCli {
         flags: &[&str],
     ) -> Result<(), Failure> {
         let directory = private_directory()?;
-        let mut command = build_command(build, context, directory.path()).map_err(temporary)?;
+        // `docker build` starts the plugin once more. It also ignores the builder that the user has selected, which
+        // for a node is ruled out anyway.
+        let plugin = (self.needs_buildx && self.node.is_some()).then_some("buildx");
+        let mut command = docker(plugin.as_slice());
+        add_build(&mut command, build, context, directory.path()).map_err(temporary)?;
         if self.node.is_some() {
             use_site(&mut command, build, &self.site);
         }
         command
             .args(flags)
-            .args(self.has_buildx.then_some("--load"));
+            .args(self.needs_buildx.then_some("--load"));
         command.args(["--", &build.context]);
         let mut secrets = Secrets::default();
         for url in self.site.environment.values().chain(build.args.values()) {
@@ -136,6 +136,10 @@ impl DockerCli {
         match (self.wait(command, &secrets).await?, &self.node) {
             (Outcome::Succeeded, _) => Ok(()),
             (Outcome::StepKilled, Some(node)) => Err(out_of_memory(build, node).await),
+            _ if self.needs_buildx && !succeeds(&["buildx", "version"]).await => Err(Failure::new(
+                "Docker's buildx plugin, which builds need, is not installed on this machine",
+                INSTALL,
+            )),
             _ => Err(Failure::new(
                 format!(
                     "the build of {} failed, so nothing was deployed",
@@ -229,8 +233,13 @@ fn docker(words: &[&str]) -> Command {
     command
 }
 
-fn build_command(build: &Build, context: &Context, directory: &Path) -> io::Result<Command> {
-    let mut command = docker(&["build", "--progress=plain"]);
+fn add_build(
+    command: &mut Command,
+    build: &Build,
+    context: &Context,
+    directory: &Path,
+) -> io::Result<()> {
+    command.args(["build", "--progress=plain"]);
     command.env("DOCKER_BUILDKIT", "1");
     // An attestation has timestamps, so it would give an unchanged image a new digest.
     command.env("BUILDX_NO_DEFAULT_ATTESTATIONS", "1");
@@ -277,7 +286,7 @@ fn build_command(build: &Build, context: &Context, directory: &Path) -> io::Resu
     flags.extend(build.network.iter().map(|it| format!("--network={it}")));
     flags.extend(build.shm_size.map(|it| format!("--shm-size={it}")));
     command.args(flags);
-    Ok(command)
+    Ok(())
 }
 
 /// Gives the proxy to `RUN`, unless the Compose file sets its own. BuildKit keeps these arguments out of the image's
@@ -416,7 +425,8 @@ mod tests {
             notes: Vec::new(),
         };
         let directory = private_directory().unwrap();
-        let command = build_command(&build, &context, directory.path()).unwrap();
+        let mut command = docker(&[]);
+        add_build(&mut command, &build, &context, directory.path()).unwrap();
         let line = format!("{:?}", command.as_std().get_args().collect::<Vec<_>>());
         assert!(!line.contains("hidden"), "{line}");
         assert!(line.contains("--build-arg=PATH=/app"), "{line}");
