@@ -1,5 +1,6 @@
 //! What ten times the services and pinned volumes cost: the idle leader, its Docker Engine, and everyday commands.
 
+pub(crate) mod backups;
 pub(crate) mod cpu_time;
 pub(crate) mod failover;
 pub(crate) mod release;

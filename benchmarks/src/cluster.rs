@@ -40,6 +40,8 @@ pub(crate) enum Product {
     Traefik,
     /// buildx and Docker Compose on one machine.
     Compose,
+    /// One restic command for all volumes.
+    Restic,
     /// Swarmer's proxy, with the backend behind a second node's proxy. The figure is the sum of both.
     TwoNodes,
     /// The same with the other build.
@@ -62,6 +64,7 @@ impl Product {
             Self::Nginx => "nginx",
             Self::Traefik => "traefik",
             Self::Compose => "compose",
+            Self::Restic => "restic",
             Self::TwoNodes => "two-nodes",
             Self::TwoNodesBefore => "two-nodes-before",
             Self::TwoNginx => "two-nginx",

@@ -114,6 +114,7 @@ fn start_at(
         | Product::Nginx
         | Product::Traefik
         | Product::Compose
+        | Product::Restic
         | Product::TwoNodes
         | Product::TwoNodesBefore
         | Product::TwoNginx => {

@@ -38,8 +38,8 @@ bench: measures Swarmer beside its peers, where those are installed
   --quick           medians of 3, short loads
   --rounds N        medians of N (default 5)
   --only LIST       of: formation,failure,disk,puts,gets,dns,idle,sizes,growth,memory,watchers,
-                    slow-hosts,proxy,proxy-posts,proxy-websockets,applications,failover,release
-                    (these seven need root)
+                    slow-hosts,proxy,proxy-posts,proxy-websockets,applications,failover,release,
+                    backups (these eight need root)
   --counts LIST     only these numbers of clients, workers or services
   --clients LIST    for puts and gets, of: go,own (default: both)
   --peers LIST      of: etcd,consul,dnsmasq,knotd,limit,haproxy,nginx,traefik,two-nodes,two-nginx,
@@ -128,7 +128,7 @@ fn main() -> ExitCode {
 fn run(options: Options) -> Result<()> {
     let mut bench = options.bench;
     type Section = fn(&mut Bench) -> Result<()>;
-    let sections: [(&str, Section); 18] = [
+    let sections: [(&str, Section); 19] = [
         ("formation", formation::measure),
         ("failure", failure::measure),
         ("slow-hosts", slow_hosts::measure),
@@ -147,6 +147,7 @@ fn run(options: Options) -> Result<()> {
         ("applications", applications::measure),
         ("failover", applications::failover::measure),
         ("release", applications::release::measure),
+        ("backups", applications::backups::measure),
     ];
     let only = options.only.unwrap_or_default();
     let only: Vec<&str> = only.split(',').filter(|word| !word.is_empty()).collect();

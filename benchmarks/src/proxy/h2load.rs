@@ -11,6 +11,7 @@ use super::setup::Setup;
 
 /// The only cipher that the client offers, so that all proxies use the same one.
 const CIPHER: &str = "TLS_AES_128_GCM_SHA256";
+const KEY_EXCHANGE: &str = "X25519";
 const CONNECTIONS: u64 = 16;
 
 #[derive(Clone, Copy)]
@@ -18,6 +19,8 @@ pub(super) enum Load {
     Get,
     Post,
     Download,
+    /// One GET on each new connection, with a full handshake.
+    Connect,
 }
 
 impl Load {
@@ -26,6 +29,7 @@ impl Load {
             Self::Get => "GET",
             Self::Post => "1 kB POST",
             Self::Download => "10 MB download",
+            Self::Connect => "new connection",
         }
     }
 }
@@ -62,6 +66,7 @@ pub(super) fn run(setup: &Setup, load: Load, protocol: Protocol) -> Result<u32> 
     let (requests, connections) = match load {
         Load::Get | Load::Post => (8000, CONNECTIONS),
         Load::Download => (32, 4),
+        Load::Connect => (800, 800),
     };
     let mut command = command(setup, load, protocol);
     command.args([format!("-n{requests}"), format!("-c{connections}")]);
@@ -96,6 +101,10 @@ fn command(setup: &Setup, load: Load, protocol: Protocol) -> Command {
         "--connection-inactivity-timeout=30",
     ]);
     command.arg(format!("--tls13-ciphers={CIPHER}"));
+    command.arg(format!("--groups={KEY_EXCHANGE}"));
+    if let Load::Connect = load {
+        command.args(["--rate=8", "--rate-period=10ms"]);
+    }
     if let Protocol::Http1 = protocol {
         command.arg("--h1");
     }
@@ -103,7 +112,7 @@ fn command(setup: &Setup, load: Load, protocol: Protocol) -> Command {
         command.arg("--data").arg(setup.files.path("post"));
     }
     let path = match load {
-        Load::Get | Load::Post => SMALL_PATH,
+        Load::Get | Load::Post | Load::Connect => SMALL_PATH,
         Load::Download => DOWNLOAD_PATH,
     };
     command.arg(format!("https://{HOST}{path}"));

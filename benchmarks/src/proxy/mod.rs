@@ -29,7 +29,12 @@ const PRODUCTS: [Product; 8] = [
     Product::TwoNginx,
 ];
 /// Each load with its target, as a multiple of the better of HAProxy and nginx.
-const LOADS: [(Load, f64); 3] = [(Load::Get, 1.2), (Load::Post, 1.3), (Load::Download, 1.0)];
+const LOADS: [(Load, f64); 4] = [
+    (Load::Get, 1.0),
+    (Load::Post, 1.0),
+    (Load::Download, 1.0),
+    (Load::Connect, 0.5),
+];
 const POSTS_PER_SECOND: u64 = 2000;
 
 pub(crate) fn measure_cpu_time(bench: &mut Bench) -> Result<()> {
