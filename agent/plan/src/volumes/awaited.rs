@@ -260,9 +260,8 @@ mod tests {
     }
 
     #[test]
-    fn groups_are_restored_in_turn_and_a_failed_one_does_not_delay_the_others() {
+    fn large_groups_are_restored_in_turn_and_a_failed_one_does_not_delay_the_others() {
         let mut cluster = Restored::new(&[30]);
-        assert_eq!(cluster.next(&["b"]), "Nothing");
         let time = 90_000;
         let why = "damaged".to_owned();
         cluster.volume("a").end(
@@ -276,6 +275,10 @@ mod tests {
         assert_eq!(cluster.next(&["b"]), "restore on n0");
         cluster.volume("a").job = Some((VolumeJobKind::Restore, 1));
         assert_eq!(cluster.next(&["b"]), "Nothing");
+        for (small, expected) in [("b", "Nothing"), ("a", "restore on n0")] {
+            cluster.pins.awaited.get_mut(small).unwrap().bytes = 1000;
+            assert_eq!(cluster.next(&["b"]), expected);
+        }
     }
 
     #[test]
