@@ -60,6 +60,5 @@ pub use images::Images;
 pub(crate) use import::import_blobs;
 pub use peers::Peers;
 pub use rereading::reread_images;
-pub(crate) use restic::has_snapshot;
 pub use retention::{RemoveError, enforce_policy, policy, set_policy};
 pub use upkeep::UpkeepLoop;

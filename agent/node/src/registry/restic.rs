@@ -10,7 +10,6 @@ use hyper::{Method, Request, Response, StatusCode};
 use serde_json::{Value, json};
 use swarmer_api::digest::digest_of;
 use swarmer_cluster::store::StoreError;
-use swarmer_core::state::State;
 use swarmer_plan::disk_limits;
 use swarmer_plan::registry::{Algorithm, Digest};
 use swarmer_plan::spec::pins::is_name;
@@ -25,12 +24,6 @@ const KINDS: [&str; 5] = ["data", "index", "keys", "locks", "snapshots"];
 const LIST: &str = "application/vnd.x.restic.rest.v2";
 /// It has some 150 bytes.
 const LONGEST_CONFIG: usize = 64 * 1024;
-
-/// Whether the cluster's own repository of `volume` lists the snapshot, whose ID may be abbreviated.
-pub(crate) fn has_snapshot(state: &State, volume: &str, id: &str) -> bool {
-    let key = format!("{RESTIC}{volume}/snapshots/{id}");
-    state.internal_under(&key).next().is_some()
-}
 
 impl Images {
     pub(super) async fn answer_restic(&self, request: Request<Incoming>) -> Response<Body> {

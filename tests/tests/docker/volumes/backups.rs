@@ -380,7 +380,22 @@ fn an_unchanged_volume_keeps_its_snapshot(cluster: &Cluster) -> Result<()> {
     let second = back_up()?;
     ensure!(first["snapshot"] == second["snapshot"] && first["time"] != second["time"]);
     sh(cluster, "s1", &format!("chmod 600 {FILES}/table"))?;
-    ensure!(back_up()?["snapshot"] != first["snapshot"]);
+    let changed = back_up()?["snapshot"].take();
+    ensure!(changed != first["snapshot"]);
+
+    // Only a server's certificate may write to the repository.
+    let key = swarmer(cluster, "volume key files")?;
+    let address = cluster.node("s1").address();
+    let forget = format!(
+        "cd /var/lib/docker/swarmer-volumes/files; NO_PROXY='*' RESTIC_PASSWORD={} restic --no-cache \
+         --cacert cacert.pem --tls-client-cert tls-client-cert.pem -r rest:https://{address}:5000/restic/files/ forget {changed}",
+        key.trim()
+    );
+    sh(cluster, "s1", &forget)?;
+    ensure!(
+        back_up()?["snapshot"] != changed,
+        "a lost snapshot was reused"
+    );
     Ok(())
 }
 

@@ -144,7 +144,7 @@ impl Work {
         Ok(())
     }
 
-    async fn is_complete(&self, attempt: Attempt<'_>, backup: &Backup) -> Result<bool> {
+    pub(super) async fn is_complete(&self, attempt: Attempt<'_>, backup: &Backup) -> Result<bool> {
         self.ask_restic(attempt, ResticCommand::IsComplete(backup.snapshot.clone()))
             .await
     }
@@ -187,9 +187,10 @@ impl Work {
                     left.reason
                 )));
             }
-            for backup in &self.volume(name)?.backups {
-                if !self.is_complete(attempt, backup).await? {
-                    incomplete.insert(backup.time);
+            let backups = &self.volume(name)?.backups;
+            for same in backups.chunk_by(|backup, next| backup.snapshot == next.snapshot) {
+                if !self.is_complete(attempt, &same[0]).await? {
+                    incomplete.extend(same.iter().map(|backup| backup.time));
                 }
             }
         }

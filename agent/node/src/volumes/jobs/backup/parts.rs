@@ -35,6 +35,8 @@ enum Step {
     CheckUnpaused,
     /// The mirrors' token is the backup's time, by which the next job recognizes an unchanged volume.
     Seal(UnixMillis),
+    /// Lets restic read the index and the trees of the snapshots that are to be reused, as a new backup would.
+    ConfirmRepeat,
     /// Stores and records the backups, with this time.
     Store(UnixMillis),
 }
@@ -79,14 +81,20 @@ pub(in crate::volumes::jobs) async fn run(groups: Vec<(Work, NodeId)>) {
         time = capture(&mut parts, false).await;
     }
     with_limit(&mut parts, Step::Seal(time)).await;
-    // A snapshot's ID selects the backups of a whole stack, so all volumes repeat the same moment, or none does.
-    if parts.iter().any(|part| part.repeats != parts[0].repeats) {
-        parts.iter_mut().for_each(|part| part.repeats = None);
-    }
+    repeat_all_or_none(&mut parts);
+    with_limit(&mut parts, Step::ConfirmRepeat).await;
+    repeat_all_or_none(&mut parts);
     with_limit(&mut parts, Step::Store(time)).await;
     let limit = limit(&parts);
     let finished = Vec::from_iter(parts.into_iter().map(|part| part.finish(time).boxed()));
     stream::iter(finished).buffer_unordered(limit).count().await;
+}
+
+/// A snapshot's ID selects the backups of a whole stack, so it must not name two moments that differ in any volume.
+fn repeat_all_or_none(parts: &mut [Part]) {
+    if parts.iter().any(|part| part.repeats != parts[0].repeats) {
+        parts.iter_mut().for_each(|part| part.repeats = None);
+    }
 }
 
 /// Brings the mirrors to the state of one moment, and returns its time.
@@ -169,6 +177,7 @@ impl Part {
             Step::FinalPass => self.final_pass().await,
             Step::CheckUnpaused => self.check_unpaused().await,
             Step::Seal(time) => self.seal(time).await,
+            Step::ConfirmRepeat => self.confirm_repeat().await,
             Step::Store(time) => self.store(time).await,
         };
         if let Err(error) = done {
@@ -251,6 +260,22 @@ impl Part {
             transfer.seal_with(time.0).await?;
             let counter = self.work.count_backup(&transfer.volume).await;
             self.counters.insert(transfer.volume.clone(), counter);
+        }
+        Ok(())
+    }
+
+    async fn confirm_repeat(&mut self) -> Result {
+        for (name, volume) in &self.before {
+            let Some((time, newest)) = self.repeats.zip(volume.backups.last()) else {
+                break;
+            };
+            let found = self
+                .work
+                .is_complete(self.attempt(name, time), newest)
+                .await;
+            if !found.unwrap_or(false) {
+                self.repeats = None;
+            }
         }
         Ok(())
     }

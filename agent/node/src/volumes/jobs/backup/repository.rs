@@ -8,7 +8,7 @@ use swarmer_plan::volumes::{BackupState, Volume};
 
 use super::Work;
 use super::maintenance::Attempt;
-use crate::registry::has_snapshot;
+
 use crate::volumes::commands::{ResticCommand, Stored, Unlocked, VolumeCommand};
 use crate::volumes::error::{Result, VolumeError};
 use crate::volumes::{backup_state, record};
@@ -78,14 +78,12 @@ impl Work {
     /// The time of the volumes' newest backups, if the next ones may refer to the same snapshots. A repository outside
     /// the cluster is restored by the times of its snapshots, so it gets a snapshot for each backup.
     pub(super) fn repeatable_backup(&self) -> Result<Option<UnixMillis>> {
-        let state = self.context.store.state();
         let mut times = BTreeSet::new();
         for (name, volume) in &self.volumes {
             let is_usable = volume.repository.is_own()
                 && !volume.changes_repository()
                 && self.state(name)?.health.is_intact();
-            let newest = volume.backups.last();
-            let newest = newest.filter(|it| is_usable && has_snapshot(&state, name, &it.snapshot));
+            let newest = volume.backups.last().filter(|_| is_usable);
             times.insert(newest.map(|backup| backup.time));
         }
         Ok(times.pop_first().flatten().filter(|_| times.is_empty()))
