@@ -3,8 +3,10 @@
 pub mod facts;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use futures_util::stream::{self, StreamExt as _};
+use parking_lot::Mutex;
 use serde_json::Value;
 use swarmer_plan::deploys::earlier_images::EarlierImages;
 use swarmer_plan::deploys::project::{Command, is_in_cluster_registry};
@@ -21,12 +23,16 @@ use swarmer_plan::spec::{Node, Service, Spec};
 use swarmer_plan::stacks::missing_images;
 use swarmer_plan::stacks::stack_changes::StackProblem;
 use swarmer_plan::storage::declared_volumes;
+use tokio::sync::OnceCell;
 
 use super::super::error::EngineError;
 use super::super::local::LocalEngine;
 use super::super::specs::with_tag;
 
 use crate::docker::Filter;
+
+/// By image and login: a specification with only the image's digest and platforms, and the reason for a failure.
+type Lookups = Mutex<BTreeMap<(String, Option<String>), Arc<OnceCell<(Spec, Option<String>)>>>>;
 
 /// What the lookups of a stack's images have shown.
 #[derive(Default)]
@@ -56,6 +62,7 @@ impl LocalEngine {
             !is_kept && !options.request.unbuilt.contains(*name)
         };
         let asked = stack.services.iter_mut().filter(is_asked);
+        let lookups = Lookups::default();
         let pinned = asked.map(async |(name, spec)| {
             let present = found.service(name).map(Service::spec);
             if keeps_image(name, spec, present, options) {
@@ -68,7 +75,9 @@ impl LocalEngine {
                     spec.set_image(image);
                 }
             }
-            let failure = self.resolve(spec, present, options.login(spec)).await;
+            let failure = self
+                .resolve(spec, present, options.login(spec), &lookups)
+                .await;
             (name, spec, failure)
         });
         let pinned = stream::iter(Vec::from_iter(pinned)).buffered(super::AT_ONCE);
@@ -102,20 +111,47 @@ impl LocalEngine {
         spec: &mut Spec,
         present: Option<&Spec>,
         login: Option<&str>,
+        lookups: &Lookups,
     ) -> Option<Failure> {
-        let why = self.pin_image(spec, login).await?.reason();
+        let why = self.pin_once(spec, login, lookups).await?;
         let image = spec.image().to_owned();
         let mut is_missing = is_missing(&image, &why, login.is_some());
         keep_digest(spec, present);
         if is_missing && spec.image() != image {
             // The tag was deleted, but nodes pull by digest, which the registry may still have.
-            is_missing = self.pin_image(&mut spec.clone(), login).await.is_some();
+            is_missing = self
+                .pin_once(&mut spec.clone(), login, lookups)
+                .await
+                .is_some();
         }
         Some(Failure {
             image,
             why,
             is_missing,
         })
+    }
+
+    /// Asks the registry only for the first service with an image. Returns Docker's message if the lookup has failed.
+    async fn pin_once(
+        &self,
+        spec: &mut Spec,
+        login: Option<&str>,
+        lookups: &Lookups,
+    ) -> Option<String> {
+        let key = (spec.image().to_owned(), login.map(str::to_owned));
+        let lookup = Arc::clone(lookups.lock().entry(key).or_default());
+        let ask = || async {
+            let mut pinned = Spec::default();
+            pinned.set_image(spec.image());
+            let error = self.pin_image(&mut pinned, login).await;
+            (pinned, error.map(|error| error.reason()))
+        };
+        let (pinned, why) = lookup.get_or_init(ask).await;
+        spec.set_image(pinned.image());
+        if !pinned.platforms().is_null() {
+            spec.set_platforms(pinned.platforms().clone());
+        }
+        why.clone()
     }
 
     /// The `VOLUME` paths of each image, or `None` if this engine lacks the image. An image is left out if the

@@ -94,7 +94,9 @@ async fn a_deleted_tag_is_not_missing_while_the_registry_has_the_running_digest(
     for (running, is_missing) in [("shop:1@sha256:kept", false), ("shop:1@sha256:gone", true)] {
         let mut wanted = spec("shop:1");
         let present = spec(running);
-        let failure = engine.resolve(&mut wanted, Some(&present), None).await;
+        let failure = engine
+            .resolve(&mut wanted, Some(&present), None, &Lookups::default())
+            .await;
         let failure = failure.unwrap();
         assert_eq!(failure.is_missing, is_missing, "{running}");
         assert_eq!(wanted.image(), running);
