@@ -14,7 +14,9 @@ use crate::figures::Better;
 
 const SECTION: &str = "Backups: `swarmer backup now` of small volumes";
 const DIRECTORIES: &str = "/var/lib/docker/volumes/many_*/_data";
-const RESTIC: &str = "RESTIC_PASSWORD=bench restic -q -r /mnt/plain";
+/// The agent refuses a repository on the root file system, so both are in memory.
+const OFFSITE: &str = "/run/swarmer/offsite";
+const RESTIC: &str = "RESTIC_PASSWORD=bench restic -q -r /run/plain";
 /// Each line with its target, as a multiple of restic's time.
 const LINES: [(&str, f64); 2] = [("changed", 15.0), ("unchanged", 5.0)];
 
@@ -23,8 +25,8 @@ pub(crate) fn measure(bench: &mut Bench) -> Result<()> {
         let setup = Setup::start(&bench.programs[&build])?;
         let node = setup.leader()?;
         let shell = |script: &str| process::run(node.command("sh").args(["-ec", script]));
-        shell(&format!("mount -t tmpfs share /mnt; {RESTIC} init"))?;
-        setup.run(&["backup", "to", "/mnt/offsite"])?;
+        shell(&format!("{RESTIC} init"))?;
+        setup.run(&["backup", "to", OFFSITE])?;
         for count in bench.chosen(&[30, 100]) {
             setup.deploy("many", &stack(node.name(), count))?;
             setup.run(&["backup", "now"])?;
