@@ -122,10 +122,10 @@ pub(super) async fn images(
         refuse_built_bases(build, &context, &translation.builds)?;
         contexts.push(context);
     }
-    drop(listings);
+
     let mut images = Vec::new();
     for (build, context) in translation.builds.iter().zip(&contexts) {
-        images.push(builds.image(build, context, dry_run).await?);
+        images.push(builds.image(build, context, &mut listings, dry_run).await?);
     }
     Ok(images)
 }
@@ -209,6 +209,7 @@ impl Builds<'_> {
         &self,
         build: &Build,
         context: &Context,
+        listings: &mut Listings,
         dry_run: bool,
     ) -> Result<BuiltImage, Failure> {
         let name = &build.name;
@@ -225,7 +226,9 @@ impl Builds<'_> {
         let is_by_policy = !build.services.is_disjoint(&self.translation.pulled);
         let is_forced = options.build || options.no_cache || options.pull || is_by_policy;
         if !is_forced
-            && let Some(found) = self.earlier_image(build, context, &deployed).await?
+            && let Some(found) = self
+                .earlier_image(build, context, listings, &deployed)
+                .await?
             && self.may_reuse(build, &found.0)
         {
             if is_remote(&build.context) {
@@ -261,11 +264,12 @@ impl Builds<'_> {
         Ok(built(found, true))
     }
 
-    /// Versions before 0.9.0 have hashed the Compose files too, and an upgrade must not cause a build.
+    /// Versions before 0.9.0 have hashed the Compose files too, and an upgrade must not replace a service.
     async fn earlier_image(
         &self,
         build: &Build,
         context: &Context,
+        listings: &mut Listings,
         deployed: &[&str],
     ) -> Result<Option<(String, ImageFacts)>, Failure> {
         let name = build.name.as_str();
@@ -273,10 +277,10 @@ impl Builds<'_> {
             .registry
             .image((name, &context.tag), deployed, false)
             .await?;
-        if found.is_some() {
+        if found.is_some() || deployed.is_empty() {
             return Ok(found);
         }
-        let former = self.context(build, &[], &mut Listings::default()).await?;
+        let former = self.context(build, &[], listings).await?;
         self.registry
             .image((name, &former.tag), deployed, false)
             .await
