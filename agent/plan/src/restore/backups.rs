@@ -6,7 +6,7 @@ use crate::offsite::OffsiteBackup;
 use crate::spec::pins::{ServiceVolumes, groups};
 use crate::volumes::Volumes;
 
-/// Returns the backup whose ID begins with `wanted`, or else the newest one. `backups` has the oldest first.
+/// Returns the only backup whose ID begins with `wanted`, or else the newest one. `backups` has the oldest first.
 ///
 /// An incomplete backup is refused instead of skipped, because only an operator may accept older data.
 pub fn choose_backup<'b>(
@@ -24,8 +24,11 @@ pub fn choose_backup<'b>(
             complete.join(", ")
         )
     };
-    let mut newest_first = backups.iter().rev();
-    match newest_first.find(|backup| backup.snapshot.starts_with(wanted.unwrap_or_default())) {
+    let is_wanted =
+        |backup: &&OffsiteBackup| backup.snapshot.starts_with(wanted.unwrap_or_default());
+    let mut newest_first = backups.iter().rev().filter(is_wanted);
+    match newest_first.next() {
+Some(_) if let Some(wanted) = wanted && newest_first.next().is_some() => Err(format!("the IDs of several backups begin with {wanted:?}: give more characters")),
         Some(backup) if backup.complete => Ok(backup),
         Some(backup) => Err(format!(
             "backup {} is incomplete, because a snapshot of its images or volumes is missing. {choice}",

@@ -227,6 +227,13 @@ fn an_incomplete_backup_is_refused_and_older_ones_are_offered() {
             .contains("no backup d")
     );
     assert!(choose_backup(&[], None).is_err());
+    let alike = [backup("aa11", true), backup("aa22", true)];
+    assert!(
+        choose_backup(&alike, Some("aa"))
+            .unwrap_err()
+            .contains("several")
+    );
+    assert_eq!(choose_backup(&alike, Some("aa1")).unwrap().snapshot, "aa11");
 }
 
 #[test]
