@@ -37,8 +37,12 @@ pub(super) fn check(cluster: &Cluster) -> Result<()> {
         &format!("cd {directory}; {LOCAL_DATA}; cd data; {LISTING}"),
     )?;
     project.prints("up --dry-run --data ./data", "add --copy-data")?;
-    let text = project.prints(
+    project.fails(
         "up --data ./data --copy-data",
+        "no local data for the new volume ledger_a-log",
+    )?;
+    let text = project.prints(
+        "up --data ./data --copy-data --accept local_data_left_behind",
         "is copied into the new volume",
     )?;
     let volume = text

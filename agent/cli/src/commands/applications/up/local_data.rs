@@ -56,6 +56,14 @@ fn left_behind(name: &str, volume: &str, os: Os) -> String {
     )
 }
 
+/// The risk of a new volume for which `--copy-data` has nothing to copy.
+fn not_found(volume: &str) -> StackProblem {
+    let what = format!(
+        "--copy-data has found no local data for the new volume {volume}, so it starts empty. If Compose has that data, use the project's name and a user who can reach Docker. Anonymous and external volumes are found only through the project's containers, which `docker compose down` removes."
+    );
+    StackProblem::warning(ProblemCode::LocalDataLeftBehind, what)
+}
+
 /// The copier uses system calls that only Linux has. [`check_can_copy`] keeps commands from getting here.
 #[cfg(not(target_os = "linux"))]
 fn read_parts(_: &Path, _: &mut dyn FnMut(Vec<u8>) -> io::Result<()>) -> io::Result<u64> {
@@ -79,6 +87,8 @@ struct Source {
     name: String,
     /// A local container can still write to the data.
     is_in_use: bool,
+    /// This machine is a node, and the cluster uses the local volume itself.
+    is_in_place: bool,
 }
 
 impl LocalData {
@@ -106,8 +116,14 @@ impl LocalData {
                 continue;
             }
             let Some(source) = Source::of(volume, &project).await else {
+                found
+                    .risks
+                    .extend((copy && !exists).then(|| not_found(&volume.name)));
                 continue;
             };
+            if source.is_in_place {
+                continue;
+            }
             let name = &source.name;
             let volume = &source.volume;
             let question = format!(
@@ -126,23 +142,29 @@ impl LocalData {
                 (true, _) => format!(
                     "{name} is not copied, because volume {volume} already exists: to start again from the local data, first run `swarmer down --volumes`"
                 ),
+                (false, true) if source.is_in_use => format!(
+                    "{name} is copied into the new volume {volume} only if no running container can write to it: first run `docker compose stop`"
+                ),
                 (false, true) => format!("{name} is copied into the new volume {volume}"),
                 (false, false) => left_behind(name, volume, Os::CURRENT),
             };
             found.notes.push(Note {
                 services: Vec::new(),
                 text,
-                is_warning: exists || !copy,
+                is_warning: exists || !copy || source.is_in_use,
             });
             found.copies.extend((copy && !exists).then_some(source));
         }
-        if copy && found.notes.is_empty() && translation.volumes.iter().any(is_new) {
-            return Err(Failure::new(
-                "--copy-data has found no data: the project's data directories are empty, and no Docker Engine that this user can reach has its volumes",
-                "Nothing was changed. Omit --copy-data to start with empty volumes.",
-            ));
-        }
         Ok(found)
+    }
+
+    /// Whether the copy ends the problem, because it creates a volume that is missing.
+    pub(super) fn resolves(&self, problem: &StackProblem) -> bool {
+        problem.code == ProblemCode::ExternalVolumeMissing
+            && self
+                .copies
+                .iter()
+                .any(|source| Some(&source.volume) == problem.subject.as_ref())
     }
 
     pub(super) async fn copy(&self, client: &AgentClient, stack: &Stack) -> Result<(), Failure> {
@@ -173,23 +195,30 @@ impl LocalData {
 
 impl Source {
     async fn of(volume: &PinnedVolume, project: &LocalProject) -> Option<Self> {
-        let (path, name, is_in_use) = match &volume.local {
-            Some(local) => (
-                local.path.clone(),
-                format!("{} ({})", local.key, local.summary),
-                project.writes_to(&local.path),
-            ),
-            None => {
-                let (local, path) = project.volume(volume).await?;
-                let name = format!("the local Docker volume {local}");
-                (path, name, project.writes_to(&local))
-            }
-        };
-        Some(Self {
+        if let Some(local) = &volume.local {
+            return Some(Self {
+                volume: volume.name.clone(),
+                path: local.path.clone().into(),
+                name: format!("{} ({})", local.key, local.summary),
+                is_in_use: project.writes_to(&local.path),
+                is_in_place: false,
+            });
+        }
+        let engine = project.engine.as_ref()?;
+        let mounted = project.mounted(&volume.name);
+        let name = mounted.or(volume.is_named.then_some(volume.name.as_str()))?;
+        let path = format!("/volumes/{}", escape_path(name));
+        let local: Value = connect::read(engine, &path).await.ok()?;
+        let local = VolumeView(&local);
+        let is_in_place = name == volume.name && LocalAgent::find() == Some(LocalAgent::Node);
+        // A volume that merely has the same name may belong to anything.
+        let is_own = mounted.is_some() || local.has_label(PROJECT_LABEL);
+        (is_in_place || is_own && local.is_plain()).then(|| Self {
             volume: volume.name.clone(),
-            path: path.into(),
-            name,
-            is_in_use,
+            path: local.mountpoint().into(),
+            name: format!("the local Docker volume {name}"),
+            is_in_use: project.writes_to(name),
+            is_in_place,
         })
     }
 
@@ -276,22 +305,6 @@ impl LocalProject {
         }
     }
 
-    /// The name and the directory of the local volume that `pinned` replaces: one that the project's containers mount,
-    /// or that Compose has created. On a node, the cluster uses a volume of the same name itself.
-    async fn volume(&self, pinned: &PinnedVolume) -> Option<(String, String)> {
-        let engine = self.engine.as_ref()?;
-        let mounted = self.mounted(&pinned.name);
-        let name = mounted.or(pinned.is_named.then_some(pinned.name.as_str()))?;
-        if name == pinned.name && LocalAgent::find() == Some(LocalAgent::Node) {
-            return None;
-        }
-        let path = format!("/volumes/{}", escape_path(name));
-        let volume: Value = connect::read(engine, &path).await.ok()?;
-        let volume = VolumeView(&volume);
-        let is_own = mounted.is_some() || volume.has_label(PROJECT_LABEL);
-        (is_own && volume.is_plain()).then(|| (name.to_owned(), volume.mountpoint().to_owned()))
-    }
-
     /// Whether a running container can write to `source`, which is a volume's name or a directory.
     fn writes_to(&self, source: &str) -> bool {
         let containers = self.containers.iter().map(ListedContainerView);
@@ -300,7 +313,9 @@ impl LocalProject {
             .flat_map(ListedContainerView::mounts)
             .filter(|mount| mount.is_writable())
             .any(|mount| {
-                mount.name() == Some(source) || Path::new(mount.source()) == Path::new(source)
+                let (bound, data) = (Path::new(mount.source()), Path::new(source));
+                let overlaps = bound.starts_with(data) || data.starts_with(bound);
+                mount.name() == Some(source) || mount.kind() == "bind" && overlaps
             })
     }
 
@@ -389,7 +404,9 @@ mod tests {
             };
             assert_eq!(project.writes_to("shop_db"), expected, "{state}");
             assert_eq!(project.writes_to("/srv/shop/data"), expected, "{state}");
-            assert!(!project.writes_to("/srv/shop/uploads"));
+            assert_eq!(project.writes_to("/srv/shop/data/db"), expected, "{state}");
+            assert_eq!(project.writes_to("/srv/shop"), expected, "{state}");
+            assert!(!project.writes_to("/srv/shop/data2"));
         }
     }
 

@@ -147,6 +147,7 @@ async fn deploy(arguments: &Arguments, connect: &Connect<'_>) -> Result<(), Fail
     let query = if arguments.convert { "convert" } else { "" };
     let mut body = json!(request);
     let mut plan = stack.plan(query, &mut body).await?;
+    plan.problems.retain(|problem| !data.resolves(problem));
     add_lines(&mut plan, &session.project);
     let accept = risks::requested(arguments, &session, &mut plan);
     let mut found = Vec::new();
