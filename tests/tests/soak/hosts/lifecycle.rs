@@ -180,6 +180,11 @@ fn join(site: &Site, servers: &[BootedMachine], spare: &BootedMachine) -> Result
 
 fn init_alone(site: &Site, host: &BootedMachine) -> Result<()> {
     copy_program(site, host)?;
+    eventually("the kernel has removed the former overlay networks", || {
+        let left = host.run("ss -Hlun sport = :4789 | grep . && ls /run/docker/netns; true")?;
+        ensure!(left.trim().is_empty(), "{left}");
+        Ok(())
+    })?;
     show(site, "ssh host3 sudo ./swarmer init --yes --no-encryption")?;
     // The host was a server of the former cluster, whose data is set aside.
     host.run("test -d /var/lib/swarmer.old-*")?;

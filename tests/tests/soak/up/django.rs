@@ -29,6 +29,7 @@ add() {
     find -L "$@" -type f \( -name '*.so' -o -path '*/bin/*' \) | xargs ldd 2>/dev/null | grep -o '/[^ ]* (' |
         tr -d ' (' | sort -u | xargs cp -L --parents -t $root
 }
+cp /etc/ld.so.cache $root/etc
 grep -E '^(root|nobody):' /etc/passwd >$root/etc/passwd
 "#;
 const DJANGO: &str = "

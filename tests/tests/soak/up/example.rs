@@ -11,7 +11,7 @@ const REDIS: &str = "registry.service.dev.test:5000/redis:7";
 const ADD_REDIS: &str = r#"
 cp -L "$(command -v redis-check-rdb)" $root/bin/redis-server
 cp -L "$(command -v redis-cli)" $root/bin/redis-cli
-ldd $root/bin/redis-* | grep -o '/[^ :]*lib[^ :]*' | sort -u | xargs cp -L --parents -t $root
+ldd $root/bin/redis-* | grep -o '/[^ :]*lib[^ :]*' | sort -u | xargs cp -L --parents -t $root /etc/ld.so.cache
 mkdir $root/data
 "#;
 const EXPECTED: [&str; 6] = [

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
-use harness::{Cluster, Node, process};
+use harness::{Cluster, Node, faults, process};
 use serde::Deserialize;
 use serde_json::Value;
 
@@ -46,7 +46,7 @@ struct Step {
 }
 
 fn sequences() -> Result<Vec<Vec<Step>>> {
-    let test = "test --locked -p swarmer-plan --lib -- --ignored --nocapture print_sequences";
+    let test = "test --locked --workspace --lib -- --ignored --nocapture print_sequences";
     let mut cargo = Command::new(env!("CARGO"));
     let output = cargo.args(test.split(' ')).output()?;
     ensure!(output.status.success(), "{}", process::printed(&output));
@@ -181,8 +181,9 @@ fn v10_real_engines_behave_as_the_simulation_does() -> Result<()> {
     if !is_possible(&[]) {
         return Ok(());
     }
-    let sequences = sequences()?;
+    let mut sequences = sequences()?;
     ensure!(sequences.len() == 20);
+    sequences.truncate(faults::rounds(10, 20));
     let cluster = &start(NODES.len() - 1)?;
     for (image, path, file) in IMAGES {
         let script = format!(

@@ -50,6 +50,13 @@ fn the_off_site_backup_is_repaired_expires_and_stops_after_a_takeover() -> Resul
 
     phases.phase("old backups expire together with their volume snapshots");
     for _ in 0..5 {
+        // The backups of an unchanged volume would share one snapshot.
+        sh(
+            &cluster,
+            "s1",
+            "echo next >>/var/lib/docker/volumes/files/_data/orders",
+        )?;
+        swarmer(&cluster, "volume backup files")?;
         swarmer(&cluster, "backup now")?;
     }
     let listed = swarmer(&cluster, "backup ls")?;

@@ -23,7 +23,7 @@ volumes: { data: }
 const OLD: &str = r#"
 services:
   db: { image: "HOST/old-db:1", APP, volumes: ["data:/data"], deploy: { labels: { swarmer.copy-image: "COPY" } } }
-  web: { image: "HOST/old-web:1", APP, deploy: { labels: { swarmer.copy-image: "COPY" } } }
+  web: { image: "HOST/old-web:1", APP, restart: always, deploy: { labels: { swarmer.copy-image: "COPY" } } }
   api: { image: "HOST/old-api:1", APP, deploy: { placement: { constraints: [node.role == worker] }, labels: { swarmer.copy-image: "COPY" } } }
   report:
     image: HOST/report:1
