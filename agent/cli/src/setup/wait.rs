@@ -1,9 +1,13 @@
 //! Waits for the cluster, as one of the hosts sees it.
 
+use std::net::SocketAddr;
 use std::time::Duration;
 
-use swarmer_core::model::{ClusterStatus, Finding, FindingCode, MemberStatus, duration, text};
-use swarmer_plan::health;
+use swarmer_core::model::{
+    ClusterStatus, Finding, FindingCode, MemberStatus, duration, is_alive, text,
+};
+
+use swarmer_plan::{facts, health};
 use swarmer_runtime::task::clock;
 
 use super::host::Host;
@@ -83,7 +87,7 @@ pub(super) async fn healthy(
     let missing = async || {
         let status = observer.status().await?;
         let mut findings = health::upgrade_blockers(&status);
-        findings.extend(pending_rejoin(&status));
+        findings.extend(unsettled_managers(&status));
         findings.retain(|finding| counts(finding) && !finding.code.is_about_application());
         let texts: Vec<String> = findings.iter().map(ToString::to_string).collect();
         let missing = not_joined(plan, &status).or((!texts.is_empty()).then(|| texts.join("; ")));
@@ -94,16 +98,27 @@ pub(super) async fn healthy(
     until_set_up("the cluster is healthy", plan, missing).await
 }
 
-/// With three managers, an engine that the Swarm lists at a former address joins again, which restarts its containers.
-fn pending_rejoin(status: &ClusterStatus) -> Option<Finding> {
-    if status.swarm.managers.len() < 3 {
-        return None;
-    }
-    status
-        .findings
-        .iter()
-        .find(|finding| finding.code == FindingCode::SwarmAddressOutdated)
-        .cloned()
+/// Among three voters, the engine of each becomes a manager at its present address. If the Swarm knows it at a former
+/// one, it first joins again, which restarts its containers. Its own report may still be from before that.
+fn unsettled_managers(status: &ClusterStatus) -> Vec<Finding> {
+    let voters = Vec::from_iter(
+        status
+            .members
+            .iter()
+            .filter(|member| member.voter && is_alive(member)),
+    );
+    let unsettled = voters.iter().filter(|voter| {
+        let node = voter.reported(facts::SWARM_NODE);
+        let listed = status.swarm.managers.get(&node);
+        let listed = listed.and_then(|listed| listed.parse::<SocketAddr>().ok());
+        voters.len() >= 3
+            && !node.is_empty()
+            && listed.is_none_or(|listed| listed.ip().to_string() != voter.address)
+    });
+    let problem = "is not yet a Swarm manager at its address";
+    unsettled
+        .map(|voter| Finding::warns(FindingCode::SwarmAddressOutdated, &voter.name, problem))
+        .collect()
 }
 
 fn not_joined(plan: &Plan, status: &ClusterStatus) -> Option<String> {
@@ -121,4 +136,42 @@ fn not_joined(plan: &Plan, status: &ClusterStatus) -> Option<String> {
     });
     let labels: Vec<&str> = absent.map(|part| part.host.label()).collect();
     (!labels.is_empty()).then(|| format!("not a live member yet: {}", text::list(&labels)))
+}
+
+#[cfg(test)]
+mod tests {
+    use swarmer_core::model::MemberSummary;
+
+    use super::*;
+
+    #[test]
+    fn a_setup_waits_until_each_voter_manages_the_swarm_at_its_address() {
+        let voter = |number: u8| MemberSummary {
+            name: format!("s{number}"),
+            address: format!("10.0.0.{number}"),
+            status: "alive".into(),
+            voter: true,
+            report: [(facts::SWARM_NODE.key.to_owned(), format!("n{number}"))].into(),
+            ..MemberSummary::default()
+        };
+        for (voters, listed, expected) in [
+            (3, &[(1, 1), (2, 2), (3, 3)][..], vec![]),
+            (3, &[(1, 9), (2, 2)], vec!["s1", "s3"]),
+            (3, &[(2, 2), (3, 3)], vec!["s1"]),
+            // A single manager cannot correct its address.
+            (1, &[(1, 9)], vec![]),
+        ] {
+            let mut status = ClusterStatus {
+                members: (1..=voters).map(voter).collect(),
+                ..ClusterStatus::default()
+            };
+            let managers = listed
+                .iter()
+                .map(|(node, at)| (format!("n{node}"), format!("10.0.0.{at}:2377")));
+            status.swarm.managers = managers.collect();
+            let found = unsettled_managers(&status);
+            let names = Vec::from_iter(found.iter().map(|finding| finding.subject.to_string()));
+            assert_eq!(names, expected, "{listed:?}");
+        }
+    }
 }
