@@ -155,10 +155,12 @@ pub struct Swarm {
     pub is_manager: bool,
     /// Whether a manager needs the unlock key after a restart.
     pub is_autolocked: bool,
-    /// Only managers know the Swarm's ID, its number of nodes and its overlay port.
+    /// Only managers know the Swarm's ID, its number of nodes, its overlay port and its address pools.
     pub cluster_id: Option<String>,
     pub nodes: Option<u32>,
     pub data_port: Option<u16>,
+    #[serde(default)]
+    pub address_pools: Vec<String>,
     /// The managers, as ADDRESS:PORT.
     pub managers: Vec<String>,
 }

@@ -2,6 +2,7 @@
 
 use std::net::{IpAddr, SocketAddr};
 
+use ipnet::Ipv4Net;
 use swarmer_core::config::{Config, DEFAULT_RPC_PORT, JoinSource, MAX_EXPECT, SecretSource};
 use swarmer_core::model::{ClusterStatus, MemberStatus, MemberSummary, Name, Role, is_public};
 use swarmer_plan::network::NetworkSettings;
@@ -387,6 +388,23 @@ fn managers_of(host: &Candidate) -> Vec<IpAddr> {
     managers
         .filter_map(|manager| Some(manager.parse::<SocketAddr>().ok()?.ip()))
         .collect()
+}
+
+/// Docker keeps the address pool of an existing Swarm, so the site settings must not name another.
+pub(crate) fn check_address_pool(hosts: &[Candidate], wanted: Ipv4Net) -> Result<(), Problem> {
+    let differing = hosts.iter().find_map(|host| {
+        let pools = &host.swarm()?.address_pools;
+        (!pools.is_empty() && !pools.contains(&wanted.to_string())).then_some((host, pools))
+    });
+    differing.map_or(Ok(()), |(host, pools)| {
+        Err(host.error(
+            format!(
+                "its Swarm has the address pool {}, which cannot change to {wanted}",
+                pools.join(", ")
+            ),
+            "Remove `address_pool` from the site settings.",
+        ))
+    })
 }
 
 /// `known` has addresses of the cluster's nodes.

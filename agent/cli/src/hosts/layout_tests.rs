@@ -408,3 +408,25 @@ fn a_restore_refuses_nodes_and_swarms_unless_it_has_made_them() {
     assert_eq!(restoration::problems(&all), []);
     assert!(!all[0].has_old_data());
 }
+
+#[test]
+fn the_site_settings_cannot_change_the_address_pool_of_an_adopted_swarm() {
+    let mut all = hosts(1);
+    let check =
+        |all: &[Candidate], pool: &str| layout::check_address_pool(all, pool.parse().unwrap());
+    assert!(check(&all, "10.99.0.0/16").is_ok());
+    let swarm = Swarm {
+        address_pools: vec!["10.77.0.0/16".to_owned()],
+        ..Swarm::default()
+    };
+    all[0].facts.docker = Docker::Running(Box::new(Engine {
+        swarm: Some(swarm),
+        ..Engine::default()
+    }));
+    assert!(check(&all, "10.77.0.0/16").is_ok());
+    let refusal = check(&all, "10.99.0.0/16").unwrap_err().text;
+    assert!(
+        refusal.contains("has the address pool 10.77.0.0/16"),
+        "{refusal}"
+    );
+}

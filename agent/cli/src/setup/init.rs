@@ -1,7 +1,6 @@
 //! `swarmer init`.
 
 use clap::Args;
-use swarmer_core::config::SiteSettings;
 use swarmer_core::model::{Name, Role};
 use swarmer_plan::swarm::free_pool;
 use swarmer_runtime::pki::Token;
@@ -53,7 +52,7 @@ pub(crate) async fn run(arguments: &Arguments) -> Result<(), Failure> {
     plan.show(&[
         plan.firewall_text(),
         encryption.text(),
-        site_text(&plan.survey.existing.site),
+        site_text(&plan.survey),
     ])?;
     let options = &arguments.setup;
     if options.dry_run {
@@ -68,14 +67,18 @@ pub(crate) async fn run(arguments: &Arguments) -> Result<(), Failure> {
         .map_err(report::unfinished)
 }
 
-fn site_text(site: &SiteSettings) -> String {
+fn site_text(survey: &Survey) -> String {
+    let site = &survey.existing.site;
     let mut lines = site.summary();
-    if site.address_pool.is_none()
-        && let Some(pool) = free_pool(&[])
-    {
-        lines.push(format!(
-            "address_pool: {pool}, or the nearest network that no route of the first server uses"
-        ));
+    if site.address_pool.is_none() {
+        let pool = if survey.candidates.iter().any(|host| host.swarm().is_some()) {
+            Some("that of the existing Swarm".to_owned())
+        } else {
+            free_pool(&[]).map(|pool| {
+                format!("{pool}, or the nearest network that no route of the first server uses")
+            })
+        };
+        lines.extend(pool.map(|pool| format!("address_pool: {pool}")));
     }
     format!("Site settings:\n  {}", lines.join("\n  "))
 }
@@ -91,6 +94,9 @@ async fn check(arguments: &Arguments, operator: &Operator) -> Result<(Plan, Encr
         },
     )
     .await?;
+    if let Some(pool) = survey.existing.site.address_pool {
+        layout::check_address_pool(&survey.candidates, pool).map_err(report::failure)?;
+    }
     let options = Options {
         stack: arguments.stack.clone(),
         dc: arguments.dc.clone(),

@@ -92,6 +92,9 @@ fn swarm(info: &Value) -> Option<Swarm> {
         cluster_id: Some(string(&cluster["ID"]).to_owned()).filter(|id| !id.is_empty()),
         nodes: number(&info["Nodes"]),
         data_port: number(&cluster["DataPathPort"]),
+        address_pools: items(&cluster["DefaultAddrPool"])
+            .map(|pool| string(pool).to_owned())
+            .collect(),
         managers: managers.map(str::to_owned).collect(),
     })
 }
