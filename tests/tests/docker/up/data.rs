@@ -1,10 +1,10 @@
 //! Local data, one-shot services, orphans, and stacks of the other command.
 
 use anyhow::{Result, ensure};
-use harness::Cluster;
+use harness::{Cluster, process};
 use serde_json::json;
 
-use super::{BASE, Project, operator, sh};
+use super::{BASE, Project, WITH_VOLUME, operator, sh};
 
 /// The constraint keeps the volume away from the server that receives the upload.
 const COMPOSE: &str = r#"
@@ -75,6 +75,37 @@ pub(super) fn check(cluster: &Cluster) -> Result<()> {
     project.write("compose.yaml", &COMPOSE.replace("  db:", "  database:"))?;
     project.fails("up", "--remove-orphans")?;
     project.prints("up --remove-orphans --dry-run", "db (removed)")?;
+    project.run("down").map(drop)
+}
+
+/// The steps of `docs/migrate.md` for one host, each with the refusal that asks for it.
+pub(super) fn check_compose_host(cluster: &Cluster) -> Result<()> {
+    let project = Project::new(cluster, "notes")?;
+    // A pull of `BASE` by its tag would make the worker the builder in the middle of the check of builds.
+    let db = json!({
+        "image": WITH_VOLUME, "command": ["sleep", "1000"], "stop_signal": "SIGKILL",
+        "volumes": ["pages:/pages", "./empty:/empty"],
+        "deploy": { "placement": { "constraints": ["node.role == worker"] } },
+    });
+    let file = json!({ "services": { "db": db }, "volumes": { "pages": {} } });
+    project.write("compose.yaml", &file.to_string())?;
+    let script = |script| process::run(project.program("sh").args(["-ec", script]));
+    script(
+        "docker compose up -d; docker compose exec -T db sh -c 'echo a >/pages/a; echo b >/data/b'",
+    )?;
+    let up = "up --copy-data --data ./empty";
+    project.prints(&format!("{up} --dry-run"), "writer_added")?;
+    project.fails(
+        &format!("{up} -p renamed"),
+        "container notes-db-1 can write to the local Docker volume notes_pages",
+    )?;
+    script("docker compose stop")?;
+    project.fails(up, "docker network rm notes_default")?;
+    script("docker network rm notes_default")?;
+    project.run(up)?;
+    script("docker compose rm --force")?;
+    let found = project.inside("db", "cat /pages/a /data/b")?;
+    ensure!(found == "a\nb", "{found}");
     project.run("down").map(drop)
 }
 

@@ -52,6 +52,7 @@ fn v5_v10_compose_projects_run_on_a_cluster() -> Result<()> {
         ("everyday commands", everyday::check),
         ("builds", builds::check),
         ("local data", data::check),
+        ("a Compose host", data::check_compose_host),
         ("a slow database", slow_stops::check_restart),
     ];
     run_in_parallel(&start(1)?, checks)

@@ -1,10 +1,11 @@
 //! Finds the data that `docker compose` has left on this machine, and copies it into new volumes on request.
 
 use std::io;
-use std::path::{Path, PathBuf};
+
+use std::path::PathBuf;
 use std::time::Duration;
 
-use serde_json::{Value, json};
+use serde_json::json;
 use swarmer_compose::{Note, PinnedVolume, Translation};
 #[cfg(target_os = "linux")]
 use swarmer_copier::read_parts;
@@ -12,12 +13,13 @@ use swarmer_core::model::size;
 use swarmer_plan::problem_code::ProblemCode;
 use swarmer_plan::spec::stack::Stack;
 use swarmer_plan::spec::views::{ListedContainerView, VolumeView};
-use swarmer_plan::spec::volume_names::anonymous_volume;
+use swarmer_plan::spec::volume_names::directory_volume;
 use swarmer_plan::stacks::stack_changes::StackProblem;
 use swarmer_plan::volumes::ImportPosition;
-use swarmer_runtime::http_client::{AgentClient, Target, escape, escape_path};
+use swarmer_runtime::http_client::{AgentClient, escape};
 use tokio::sync::mpsc;
 
+use super::local_project::{LocalProject, PROJECT_LABEL};
 use super::session::Session;
 use crate::client::connect::{self, LocalAgent};
 use crate::client::volumes;
@@ -25,12 +27,8 @@ use crate::failure::Failure;
 use crate::os::Os;
 use crate::terminal::{consent, output, progress};
 
-const LOCAL_ENGINE_TIMEOUT: Duration = Duration::from_secs(3);
 const PART_TIMEOUT: Duration = Duration::from_mins(5);
-const PROJECT_LABEL: &str = "com.docker.compose.project";
-const SERVICE_LABEL: &str = "com.docker.compose.service";
-/// Is `True` for the containers of `docker compose run`.
-const ONE_OFF_LABEL: &str = "com.docker.compose.oneoff";
+const TASK_LABEL: &str = "com.docker.swarm.task.id";
 const LOAD_BY_HAND: &str = "load the data afterwards with `swarmer cp` or `swarmer exec`";
 
 /// Refuses `--copy-data` on macOS. Docker's volumes are inside a virtual machine there, and the files of a bind mount
@@ -48,7 +46,9 @@ pub(super) fn check_can_copy(os: Os) -> Result<(), Failure> {
 /// Describes local data that is not copied.
 fn left_behind(name: &str, volume: &str, os: Os) -> String {
     let next = match os {
-        Os::Linux => "add --copy-data to copy it. After this deploy, that needs `swarmer down --volumes` first".to_owned(),
+        Os::Linux => {
+            "add --copy-data to copy it, which is possible only while the volume is new".to_owned()
+        }
         Os::Mac => format!("--copy-data needs Linux, so {LOAD_BY_HAND}"),
     };
     format!(
@@ -59,14 +59,22 @@ fn left_behind(name: &str, volume: &str, os: Os) -> String {
 /// The risk of a new volume for which `--copy-data` has nothing to copy.
 fn not_found(volume: &str) -> StackProblem {
     let what = format!(
-        "--copy-data has found no local data for the new volume {volume}, so it starts empty. If Compose has that data, use the project's name and a user who can reach Docker. Anonymous and external volumes are found only through the project's containers, which `docker compose down` removes."
+        "--copy-data has found no local data for the new volume {volume}, so it starts empty. If Compose has that data, run the command as a user who can reach Docker. Anonymous and external volumes, and those of another project name, are found only through the project's containers, which `docker compose down` removes."
     );
     StackProblem::warning(ProblemCode::LocalDataLeftBehind, what)
 }
 
+fn container_name(container: ListedContainerView<'_>) -> String {
+    let name = container.names().next().unwrap_or(container.id());
+    name.trim_start_matches('/').to_owned()
+}
+
 /// The copier uses system calls that only Linux has. [`check_can_copy`] keeps commands from getting here.
 #[cfg(not(target_os = "linux"))]
-fn read_parts(_: &Path, _: &mut dyn FnMut(Vec<u8>) -> io::Result<()>) -> io::Result<u64> {
+fn read_parts(
+    _: &std::path::Path,
+    _: &mut dyn FnMut(Vec<u8>) -> io::Result<()>,
+) -> io::Result<u64> {
     Err(io::ErrorKind::Unsupported.into())
 }
 
@@ -74,9 +82,11 @@ fn read_parts(_: &Path, _: &mut dyn FnMut(Vec<u8>) -> io::Result<()>) -> io::Res
 pub(super) struct LocalData {
     /// The lines for the plan.
     pub(super) notes: Vec<Note>,
-    /// The data that stays behind, although nobody was asked.
+    /// The data that stays behind although nobody was asked, or that would get a second writer.
     pub(super) risks: Vec<StackProblem>,
     copies: Vec<Source>,
+    /// What the operator must change on this machine before the deploy. The plan has a warning for each.
+    obstacles: Vec<String>,
 }
 
 /// The local data that corresponds to a volume in the cluster.
@@ -85,8 +95,8 @@ struct Source {
     path: PathBuf,
     /// As messages call the data.
     name: String,
-    /// A local container can still write to the data.
-    is_in_use: bool,
+    /// A local container that can still write to the data.
+    writer: Option<String>,
     /// This machine is a node, and the cluster uses the local volume itself.
     is_in_place: bool,
 }
@@ -100,62 +110,94 @@ impl LocalData {
         may_ask: bool,
     ) -> Result<Self, Failure> {
         let may_ask = may_ask && check_can_copy(Os::CURRENT).is_ok();
-        let is_new = |volume: &PinnedVolume| !session.state.pinned.contains(&volume.name);
+        let stack = &translation.stack;
+        let is_new = |volume: &&PinnedVolume| !session.state.pinned.contains(&volume.name);
+        let volumes = Vec::from_iter(
+            translation
+                .volumes
+                .iter()
+                .filter(|volume| copy || is_new(volume)),
+        );
         let mut found = Self::default();
-        if !translation
-            .volumes
-            .iter()
-            .any(|volume| copy || is_new(volume))
-        {
+        if volumes.is_empty() && !session.state.services.is_empty() {
             return Ok(found);
         }
-        let project = LocalProject::read(&translation.stack.name).await;
-        for volume in &translation.volumes {
-            let exists = session.state.pinned.contains(&volume.name);
-            if exists && !copy {
-                continue;
-            }
-            let Some(source) = Source::of(volume, &project).await else {
-                found
-                    .risks
-                    .extend((copy && !exists).then(|| not_found(&volume.name)));
-                continue;
-            };
-            if source.is_in_place {
-                continue;
-            }
-            let name = &source.name;
-            let volume = &source.volume;
-            let question = format!(
-                "Copy {name} into the new volume {volume}? Otherwise the volume starts empty. [y/N] "
-            );
-            let copy = copy || may_ask && consent::is_yes(&consent::prompt(&question)?);
-            if !copy && !may_ask {
-                let what = left_behind(name, volume, Os::CURRENT);
-                found.risks.push(StackProblem::warning(
-                    ProblemCode::LocalDataLeftBehind,
-                    what,
+        let project = LocalProject::read(stack, &session.project.directory).await;
+        let is_node = LocalAgent::find() == Some(LocalAgent::Node);
+        if is_node {
+            for name in project.conflicting_networks().await {
+                found.add_obstacle(format!(
+                    "this node has a local network {name}, so Swarm cannot create the stack's network: run `docker compose stop` and `docker network rm {name}`"
                 ));
-                continue;
             }
-            let text = match (exists, copy) {
-                (true, _) => format!(
-                    "{name} is not copied, because volume {volume} already exists: to start again from the local data, first run `swarmer down --volumes`"
-                ),
-                (false, true) if source.is_in_use => format!(
-                    "{name} is copied into the new volume {volume} only if no running container can write to it: first run `docker compose stop`"
-                ),
-                (false, true) => format!("{name} is copied into the new volume {volume}"),
-                (false, false) => left_behind(name, volume, Os::CURRENT),
-            };
-            found.notes.push(Note {
-                services: Vec::new(),
-                text,
-                is_warning: exists || !copy || source.is_in_use,
-            });
-            found.copies.extend((copy && !exists).then_some(source));
+        }
+        // A directory without local data is known to be empty.
+        let directories = Vec::from_iter(
+            translation
+                .mount_keys
+                .iter()
+                .map(|key| directory_volume(&stack.name, key)),
+        );
+        for volume in volumes {
+            match Source::of(volume, &project, is_node).await {
+                Some(source) if source.is_in_place => found.risks.extend(source.second_writer().filter(|_| is_new(&volume))),
+                Some(source) if is_new(&volume) => found.add(source, copy, may_ask)?,
+                Some(Source { name, volume, .. }) => found.note(true, format!(
+                    "{name} is not copied, because volume {volume} already exists: if it lacks that data, load it with `swarmer cp`"
+                )),
+                None if copy && is_new(&volume) && !directories.contains(&volume.name) => found.risks.push(not_found(&volume.name)),
+                None => {}
+            }
         }
         Ok(found)
+    }
+
+    /// Decides about the local data for a new volume.
+    fn add(&mut self, source: Source, copy: bool, may_ask: bool) -> Result<(), Failure> {
+        let Source { name, volume, .. } = &source;
+        let question = format!(
+            "Copy {name} into the new volume {volume}? Otherwise the volume starts empty. [y/N] "
+        );
+        if copy || may_ask && consent::is_yes(&consent::prompt(&question)?) {
+            self.note(
+                false,
+                format!("{name} is copied into the new volume {volume}"),
+            );
+            if let Some(writer) = &source.writer {
+                self.add_obstacle(format!(
+                    "the running container {writer} can write to {name}, so the copy could be damaged or incomplete: stop it, as with `docker compose stop`"
+                ));
+            }
+            self.copies.push(source);
+        } else if may_ask {
+            self.note(true, left_behind(name, volume, Os::CURRENT));
+        } else {
+            let what = left_behind(name, volume, Os::CURRENT);
+            self.risks.push(StackProblem::warning(
+                ProblemCode::LocalDataLeftBehind,
+                what,
+            ));
+        }
+        Ok(())
+    }
+
+    fn note(&mut self, is_warning: bool, text: String) {
+        self.notes.push(Note {
+            services: Vec::new(),
+            text,
+            is_warning,
+        });
+    }
+
+    fn add_obstacle(&mut self, text: String) {
+        self.note(true, text.clone());
+        self.obstacles.push(text);
+    }
+
+    pub(super) fn require_no_obstacle(&self) -> Result<(), Failure> {
+        self.obstacles.first().map_or(Ok(()), |text| {
+            Err(Failure::new(text, "The stack was not deployed."))
+        })
     }
 
     /// Whether the copy ends the problem, because it creates a volume that is missing.
@@ -168,15 +210,6 @@ impl LocalData {
     }
 
     pub(super) async fn copy(&self, client: &AgentClient, stack: &Stack) -> Result<(), Failure> {
-        if let Some(source) = self.copies.iter().find(|source| source.is_in_use) {
-            return Err(Failure::new(
-                format!(
-                    "a running container can write to {}, so the copy could be damaged or incomplete",
-                    source.name
-                ),
-                "The stack was not deployed. Run `docker compose stop`, stop any other container that mounts the data, and try again.",
-            ));
-        }
         let client = client.clone().with_timeout(PART_TIMEOUT);
         for source in &self.copies {
             let (node, bytes) = source
@@ -194,32 +227,44 @@ impl LocalData {
 }
 
 impl Source {
-    async fn of(volume: &PinnedVolume, project: &LocalProject) -> Option<Self> {
+    async fn of(volume: &PinnedVolume, project: &LocalProject<'_>, is_node: bool) -> Option<Self> {
         if let Some(local) = &volume.local {
             return Some(Self {
                 volume: volume.name.clone(),
                 path: local.path.clone().into(),
                 name: format!("{} ({})", local.key, local.summary),
-                is_in_use: project.writes_to(&local.path),
+                writer: project.writers(&local.path).next().map(container_name),
                 is_in_place: false,
             });
         }
-        let engine = project.engine.as_ref()?;
+
         let mounted = project.mounted(&volume.name);
         let name = mounted.or(volume.is_named.then_some(volume.name.as_str()))?;
-        let path = format!("/volumes/{}", escape_path(name));
-        let local: Value = connect::read(engine, &path).await.ok()?;
+        let local = project.volume(name).await?;
         let local = VolumeView(&local);
-        let is_in_place = name == volume.name && LocalAgent::find() == Some(LocalAgent::Node);
+        let is_in_place = is_node && name == volume.name;
+        // The servers judge the Swarm's own writers of a volume that stays in place.
+        let writer = project
+            .writers(name)
+            .find(|one| !(is_in_place && one.has_label(TASK_LABEL)));
         // A volume that merely has the same name may belong to anything.
         let is_own = mounted.is_some() || local.has_label(PROJECT_LABEL);
         (is_in_place || is_own && local.is_plain()).then(|| Self {
             volume: volume.name.clone(),
             path: local.mountpoint().into(),
             name: format!("the local Docker volume {name}"),
-            is_in_use: project.writes_to(name),
+            writer: writer.map(container_name),
             is_in_place,
         })
+    }
+
+    fn second_writer(&self) -> Option<StackProblem> {
+        let what = format!(
+            "The running container {} writes to volume {}, and the stack would do so at the same time. Stop it first, as with `docker compose stop`.",
+            self.writer.as_ref()?,
+            self.volume
+        );
+        Some(StackProblem::warning(ProblemCode::WriterAdded, what))
     }
 
     /// Returns the volume's node and its size.
@@ -277,138 +322,9 @@ impl Source {
     }
 }
 
-/// What `docker compose` has of the project in this machine's Docker Engine.
-struct LocalProject {
-    name: String,
-    engine: Option<AgentClient>,
-    /// All of the engine's, since any of them can write to the project's data. The newest is first.
-    containers: Vec<Value>,
-}
-
-impl LocalProject {
-    async fn read(name: &str) -> Self {
-        let variable = |name| std::env::var(name).unwrap_or_default();
-        let sockets = engine_sockets(&variable("DOCKER_HOST"), &variable("HOME"), Os::CURRENT);
-        let socket = sockets.into_iter().find(|socket| socket.exists());
-        let engine = socket.map(|socket| {
-            AgentClient::new(Target::Socket(socket)).with_timeout(LOCAL_ENGINE_TIMEOUT)
-        });
-        let path = "/containers/json?all=true";
-        let containers: Vec<Value> = match &engine {
-            Some(engine) => connect::read(engine, path).await.unwrap_or_default(),
-            None => Vec::new(),
-        };
-        Self {
-            name: name.to_owned(),
-            engine,
-            containers,
-        }
-    }
-
-    /// Whether a running container can write to `source`, which is a volume's name or a directory.
-    fn writes_to(&self, source: &str) -> bool {
-        let containers = self.containers.iter().map(ListedContainerView);
-        containers
-            .filter(|one| matches!(one.state(), "running" | "paused" | "restarting"))
-            .flat_map(ListedContainerView::mounts)
-            .filter(|mount| mount.is_writable())
-            .any(|mount| {
-                let (bound, data) = (Path::new(mount.source()), Path::new(source));
-                let overlaps = bound.starts_with(data) || data.starts_with(bound);
-                mount.name() == Some(source) || mount.kind() == "bind" && overlaps
-            })
-    }
-
-    /// The volume that a service's container mounts in place of the cluster's volume `pinned`. An anonymous volume
-    /// has another name there.
-    fn mounted(&self, pinned: &str) -> Option<&str> {
-        let containers = self.containers.iter().map(ListedContainerView);
-        let mut services = containers.filter(|one| {
-            one.label(PROJECT_LABEL) == self.name && one.label(ONE_OFF_LABEL) != "True"
-        });
-        services.find_map(|container| {
-            let service = container.label(SERVICE_LABEL);
-            container.mounts().find_map(|mount| {
-                let name = mount.name().filter(|_| mount.kind() == "volume")?;
-                let generated = anonymous_volume(&self.name, service, mount.destination());
-                (name == pinned || generated == pinned).then_some(name)
-            })
-        })
-    }
-}
-
-/// Where this machine's Docker Engine may listen. Docker Desktop creates the usual socket only with root's consent.
-fn engine_sockets(docker_host: &str, home: &str, os: Os) -> Vec<PathBuf> {
-    let usual = PathBuf::from("/var/run/docker.sock");
-    match (docker_host.strip_prefix("unix://"), os) {
-        (Some(named), _) => vec![named.into()],
-        (None, Os::Linux) => vec![usual],
-        (None, Os::Mac) => vec![usual, Path::new(home).join(".docker/run/docker.sock")],
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    fn container(service: &str, state: &str, mounts: &Value) -> Value {
-        let labels =
-            json!({ PROJECT_LABEL: "shop", SERVICE_LABEL: service, ONE_OFF_LABEL: "False" });
-        json!({ "State": state, "Labels": labels, "Mounts": mounts })
-    }
-
-    #[test]
-    fn the_containers_lead_to_anonymous_volumes_and_to_those_that_compose_has_not_created() {
-        let volume =
-            |name: &str, path: &str| json!({ "Type": "volume", "Name": name, "Destination": path });
-        let mut one_off = container("db", "exited", &json!([volume("77aa", "/var/lib/mysql")]));
-        one_off["Labels"][ONE_OFF_LABEL] = json!("True");
-        let mounts = json!([
-            volume("1c62", "/var/lib/mysql"),
-            volume("premade", "/files"),
-            { "Type": "bind", "Source": "/srv/logs", "Destination": "/logs" },
-        ]);
-        let mut foreign = container("db", "running", &json!([volume("88bb", "/var/lib/mysql")]));
-        foreign["Labels"][PROJECT_LABEL] = json!("blog");
-        let project = LocalProject {
-            name: "shop".into(),
-            engine: None,
-            containers: vec![foreign, one_off, container("db", "exited", &mounts)],
-        };
-        for (pinned, local) in [
-            ("shop_db.var-lib-mysql", Some("1c62")),
-            ("premade", Some("premade")),
-            ("shop_web.var-lib-mysql", None),
-            ("shop_db.logs", None),
-        ] {
-            assert_eq!(project.mounted(pinned), local, "{pinned}");
-        }
-    }
-
-    #[test]
-    fn only_a_running_container_with_a_writable_mount_keeps_data_in_use() {
-        for (state, is_writable, expected) in [
-            ("running", true, true),
-            ("paused", true, true),
-            ("running", false, false),
-            ("exited", true, false),
-        ] {
-            let mounts = json!([
-                { "Type": "volume", "Name": "shop_db", "RW": is_writable },
-                { "Type": "bind", "Source": "/srv/shop/data/", "RW": is_writable },
-            ]);
-            let project = LocalProject {
-                name: "another".into(),
-                engine: None,
-                containers: vec![container("db", state, &mounts)],
-            };
-            assert_eq!(project.writes_to("shop_db"), expected, "{state}");
-            assert_eq!(project.writes_to("/srv/shop/data"), expected, "{state}");
-            assert_eq!(project.writes_to("/srv/shop/data/db"), expected, "{state}");
-            assert_eq!(project.writes_to("/srv/shop"), expected, "{state}");
-            assert!(!project.writes_to("/srv/shop/data2"));
-        }
-    }
 
     #[test]
     fn macos_refuses_to_copy_data_and_says_what_stays_behind() {
@@ -419,20 +335,6 @@ mod tests {
             let text = left_behind("./data", "shop_data", os);
             assert!(text.starts_with("./data stays on this machine"), "{text}");
             assert!(text.contains(advice), "{text}");
-        }
-    }
-
-    #[test]
-    fn macos_also_looks_for_docker_desktop() {
-        let usual = "/var/run/docker.sock";
-        let desktop = "/Users/ann/.docker/run/docker.sock";
-        for (docker_host, os, expected) in [
-            ("", Os::Linux, vec![usual]),
-            ("", Os::Mac, vec![usual, desktop]),
-            ("unix:///tmp/engine", Os::Mac, vec!["/tmp/engine"]),
-        ] {
-            let expected: Vec<_> = expected.into_iter().map(PathBuf::from).collect();
-            assert_eq!(engine_sockets(docker_host, "/Users/ann", os), expected);
         }
     }
 }

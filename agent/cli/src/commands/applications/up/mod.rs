@@ -10,6 +10,7 @@ mod images;
 mod input_checks;
 mod local_data;
 mod local_files;
+mod local_project;
 pub(super) mod one_service;
 mod questions;
 mod removals;
@@ -185,6 +186,7 @@ async fn deploy(arguments: &Arguments, connect: &Connect<'_>) -> Result<(), Fail
         return stack.end_dry_run(&plan);
     }
     images.require_known()?;
+    data.require_no_obstacle()?;
     let act = format!("Deploy {} anyway", session.project.name);
     let question = Question::about_risks(&act, &accept);
     let query = StackClient::confirm(&plan, arguments.yes, &question, query)?;
