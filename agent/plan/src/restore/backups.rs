@@ -28,7 +28,10 @@ pub fn choose_backup<'b>(
         |backup: &&OffsiteBackup| backup.snapshot.starts_with(wanted.unwrap_or_default());
     let mut newest_first = backups.iter().rev().filter(is_wanted);
     match newest_first.next() {
-Some(_) if let Some(wanted) = wanted && newest_first.next().is_some() => Err(format!("the IDs of several backups begin with {wanted:?}: give more characters")),
+        Some(_) if wanted.is_some() && newest_first.next().is_some() => Err(format!(
+            "the IDs of several backups begin with {:?}: give more characters",
+            wanted.unwrap_or_default()
+        )),
         Some(backup) if backup.complete => Ok(backup),
         Some(backup) => Err(format!(
             "backup {} is incomplete, because a snapshot of its images or volumes is missing. {choice}",
