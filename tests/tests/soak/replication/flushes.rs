@@ -94,6 +94,10 @@ fn f9_f11_no_flush_hangs_a_volume_and_a_power_cut_loses_no_commit() -> Result<()
 
         phases.phase("the file system is repaired while the replicas are disconnected");
         wait_for_connection(site, &owner)?;
+        // During the verification that follows a power cut, the connection can break before the standby is released.
+        wait::until("the verification has ended", WITHIN, || {
+            site.guest(&owner).sh("sleep 1; grep -q cs:Connected /proc/drbd")
+        })?;
         site.guest(&owner).sh("echo test >/sys/fs/ext4/drbd0/trigger_fs_error")?;
         wait::until("the standby was released", WITHIN, || {
             site.guest(&owner).sh("sleep 1; dmesg | grep 'pdsk( UpToDate -> Outdated )'")
