@@ -187,10 +187,12 @@ from_go() {
     pinned "${folder#"$here/"}" "$package $*" in_module "$@"
 }
 
+# For a program below cmd/, only its module is fetched, because `go get` would fetch the imports of all build tags.
 in_module() {
+    path=${package%@*}
     mkdir -p "$folder" &&
-        (cd "$folder" && go mod init client && go get ${tests:+"$tests"} "$package" &&
-            go "$@" -o "$program" "${package%@*}")
+        (cd "$folder" && go mod init client && go get ${tests:+"$tests"} "${path%/cmd/*}@${package#*@}" &&
+            go "$@" -mod=mod -o "$program" "$path")
 }
 
 # from_source DIRECTORY/PROGRAM SOURCE MODULE@VERSION: builds a Go file of this project that uses the module.
