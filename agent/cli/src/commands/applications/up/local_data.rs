@@ -1,7 +1,6 @@
 //! Finds the data that `docker compose` has left on this machine, and copies it into new volumes on request.
 
 use std::io;
-
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -122,7 +121,9 @@ impl LocalData {
         if volumes.is_empty() && !session.state.services.is_empty() {
             return Ok(found);
         }
-        let project = LocalProject::read(stack, &session.project.directory).await;
+        // A stack with a name of its own, such as a preview, is not expected to get the directory's data.
+        let directory = (copy || session.has_default_name).then_some(&*session.project.directory);
+        let project = LocalProject::read(stack, directory).await;
         let is_node = LocalAgent::find() == Some(LocalAgent::Node);
         if is_node {
             for name in project.conflicting_networks().await {
@@ -139,14 +140,18 @@ impl LocalData {
                 .map(|key| directory_volume(&stack.name, key)),
         );
         for volume in volumes {
-            match Source::of(volume, &project, is_node).await {
-                Some(source) if source.is_in_place => found.risks.extend(source.second_writer().filter(|_| is_new(&volume))),
-                Some(source) if is_new(&volume) => found.add(source, copy, may_ask)?,
-                Some(Source { name, volume, .. }) => found.note(true, format!(
-                    "{name} is not copied, because volume {volume} already exists: if it lacks that data, load it with `swarmer cp`"
-                )),
-                None if copy && is_new(&volume) && !directories.contains(&volume.name) => found.risks.push(not_found(&volume.name)),
-                None => {}
+            match (Source::of(volume, &project, is_node).await, is_new(&volume)) {
+                (Some(source), true) if source.is_in_place => {
+                    found.risks.extend(source.second_writer())
+                }
+                (Some(source), true) => found.add(source, copy, may_ask)?,
+                (Some(source), false) if !source.is_in_place => {
+                    found.note(true, source.not_copied())
+                }
+                (None, true) if copy && !directories.contains(&volume.name) => {
+                    found.risks.push(not_found(&volume.name))
+                }
+                _ => {}
             }
         }
         Ok(found)
@@ -256,6 +261,13 @@ impl Source {
             writer: writer.map(container_name),
             is_in_place,
         })
+    }
+
+    fn not_copied(&self) -> String {
+        format!(
+            "{} is not copied, because volume {} already exists: if it lacks that data, load it with `swarmer cp`",
+            self.name, self.volume
+        )
     }
 
     fn second_writer(&self) -> Option<StackProblem> {

@@ -21,14 +21,15 @@ const ONE_OFF_LABEL: &str = "com.docker.compose.oneoff";
 
 pub(super) struct LocalProject<'s> {
     stack: &'s Stack,
-    directory: &'s str,
+    /// Where Compose may have run the project under another name.
+    directory: Option<&'s str>,
     engine: Option<AgentClient>,
     /// All of the engine's, since any of them can write to the project's data. The newest is first.
     containers: Vec<Value>,
 }
 
 impl<'s> LocalProject<'s> {
-    pub(super) async fn read(stack: &'s Stack, directory: &'s str) -> Self {
+    pub(super) async fn read(stack: &'s Stack, directory: Option<&'s str>) -> Self {
         let variable = |name| std::env::var(name).unwrap_or_default();
         let sockets = engine_sockets(&variable("DOCKER_HOST"), &variable("HOME"), Os::CURRENT);
         let socket = sockets.into_iter().find(|socket| socket.exists());
@@ -109,8 +110,8 @@ impl<'s> LocalProject<'s> {
         let found = containers()
             .find(|one| one.label(PROJECT_LABEL) == self.stack.name)
             .or_else(|| {
-                containers()
-                    .find(|one| resolved(one.label(DIRECTORY_LABEL)) == resolved(self.directory))
+                let directory = resolved(self.directory?);
+                containers().find(|one| resolved(one.label(DIRECTORY_LABEL)) == directory)
             });
         Some(found?.label(PROJECT_LABEL))
     }
@@ -151,7 +152,7 @@ mod tests {
     fn project<'s>(stack: &'s Stack, directory: &'s str, containers: &[Value]) -> LocalProject<'s> {
         LocalProject {
             stack,
-            directory,
+            directory: Some(directory),
             engine: None,
             containers: containers.to_vec(),
         }
