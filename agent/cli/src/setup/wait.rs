@@ -6,7 +6,6 @@ use std::time::Duration;
 use swarmer_core::model::{
     ClusterStatus, Finding, FindingCode, MemberStatus, duration, is_alive, text,
 };
-
 use swarmer_plan::{facts, health};
 use swarmer_runtime::task::clock;
 
@@ -98,8 +97,8 @@ pub(super) async fn healthy(
     until_set_up("the cluster is healthy", plan, missing).await
 }
 
-/// Among three voters, the engine of each becomes a manager at its present address. If the Swarm knows it at a former
-/// one, it first joins again, which restarts its containers. Its own report may still be from before that.
+/// The voting servers that the Swarm does not list as managers at their present addresses. Such an engine is about to
+/// be promoted, or to rejoin the Swarm and restart its containers, even if its last report was healthy.
 fn unsettled_managers(status: &ClusterStatus) -> Vec<Finding> {
     let voters = Vec::from_iter(
         status
@@ -107,13 +106,14 @@ fn unsettled_managers(status: &ClusterStatus) -> Vec<Finding> {
             .iter()
             .filter(|member| member.voter && is_alive(member)),
     );
+    if voters.len() < 3 {
+        return Vec::new();
+    }
     let unsettled = voters.iter().filter(|voter| {
         let node = voter.reported(facts::SWARM_NODE);
         let listed = status.swarm.managers.get(&node);
         let listed = listed.and_then(|listed| listed.parse::<SocketAddr>().ok());
-        voters.len() >= 3
-            && !node.is_empty()
-            && listed.is_none_or(|listed| listed.ip().to_string() != voter.address)
+        !node.is_empty() && listed.is_none_or(|listed| listed.ip().to_string() != voter.address)
     });
     let problem = "is not yet a Swarm manager at its address";
     unsettled

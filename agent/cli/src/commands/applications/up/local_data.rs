@@ -205,7 +205,7 @@ impl LocalData {
         })
     }
 
-    /// Whether the copy ends the problem, because it creates a volume that is missing.
+    /// Whether the problem is a missing external volume that the copy will create.
     pub(super) fn resolves(&self, problem: &StackProblem) -> bool {
         problem.code == ProblemCode::ExternalVolumeMissing
             && self
@@ -248,7 +248,7 @@ impl Source {
         let local = project.volume(name).await?;
         let local = VolumeView(&local);
         let is_in_place = is_node && name == volume.name;
-        // The servers judge the Swarm's own writers of a volume that stays in place.
+        // Swarm tasks do not count for a volume that stays in place, because the server's plan checks those.
         let writer = project
             .writers(name)
             .find(|one| !(is_in_place && one.has_label(TASK_LABEL)));

@@ -85,8 +85,8 @@ impl<'s> LocalProject<'s> {
             })
     }
 
-    /// The volume that Compose has mounted where the stack mounts `pinned`. It has another name if it is anonymous,
-    /// or if the project has.
+    /// The volume that Compose has mounted where the stack mounts `pinned`. Its name differs from `pinned` if it is
+    /// anonymous, or if Compose ran under another project name.
     pub(super) fn mounted(&self, pinned: &str) -> Option<&str> {
         let project = self.name()?;
         let containers = self.containers.iter().map(ListedContainerView);
