@@ -9,6 +9,7 @@ use std::time::Duration;
 use serde_json::Value;
 use swarmer_core::model::UnixMillis;
 use swarmer_plan::spec::json::unix_millis;
+use swarmer_plan::spec::labels::SERVICE_ID_LABEL;
 use swarmer_plan::spec::replicas::{PASSING, Replicas, TEMPORARY_REPLICAS};
 use swarmer_plan::spec::views::{ListedContainerView, PortView};
 use swarmer_plan::spec::{Service, Spec};
@@ -31,7 +32,6 @@ const ACT: &str = "service scale";
 const ACTS_WITHIN: Duration = Duration::from_secs(5);
 /// For this long, a temporary replica is kept until a replacement runs.
 const STARTS_WITHIN: Duration = Duration::from_mins(5);
-const SERVICE_ID: &str = "com.docker.swarm.service.id";
 /// The registry login belongs to the specification that is written, which is the previous one both times.
 pub(super) const PREVIOUS_LOGIN: &str = "&registryAuthFrom=previous-spec";
 
@@ -62,7 +62,7 @@ impl LocalEngine {
             let containers = parse_list("container ls", body)?;
             let containers = containers.iter().map(ListedContainerView);
             let tasks = containers.filter_map(|container| {
-                let service = container.find_label(SERVICE_ID)?;
+                let service = container.find_label(SERVICE_ID_LABEL)?;
                 let has_volume = container.mounts().any(|mount| mount.kind() == "volume");
                 Some((service, container.image(), has_volume))
             });

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use serde_json::Value;
 use swarmer_plan::spec::json::{items, string};
+use swarmer_plan::spec::labels::SERVICE_NAME_LABEL;
 use swarmer_plan::spec::views::ListedContainerView;
 use swarmer_runtime::http_client::{Request, escape};
 use swarmer_runtime::task::clock;
@@ -14,7 +15,7 @@ use super::error::EngineError;
 use super::lists::{RUNNING_CONTAINERS, parse_list};
 use super::local::LocalEngine;
 use super::real_mounts::{RealMounts, classify};
-use super::volumes::{LocalVolume, SERVICE, local};
+use super::volumes::{LocalVolume, local};
 
 pub struct Inventory {
     /// A manager without a quorum may list its containers, but not its volumes.
@@ -61,7 +62,9 @@ impl Inventory {
     /// The container ID and the service's name of each running task.
     pub fn tasks(&self) -> impl Iterator<Item = (&str, &str)> {
         let containers = items(&self.containers).map(ListedContainerView);
-        containers.filter_map(|container| Some((container.id(), container.find_label(SERVICE)?)))
+        containers.filter_map(|container| {
+            Some((container.id(), container.find_label(SERVICE_NAME_LABEL)?))
+        })
     }
 
     /// The named volumes on this machine's disk, and the mounts of tasks that are in no such volume.
@@ -84,7 +87,8 @@ mod tests {
     fn an_unreadable_list_of_volumes_is_an_error_but_the_services_are_known() {
         let inventory = Inventory {
             volumes: Ok(Value::Null),
-            containers: json!([{ "Labels": { SERVICE: "db" } }, { "Labels": null }]).into(),
+            containers: json!([{ "Labels": { SERVICE_NAME_LABEL: "db" } }, { "Labels": null }])
+                .into(),
         };
         assert_eq!(Vec::from_iter(inventory.services()), ["db"]);
         assert!(inventory.into_volumes().is_err());

@@ -9,6 +9,7 @@ use bollard::query_parameters::StopContainerOptionsBuilder;
 use serde_json::Value;
 use swarmer_plan::spec::image::ImageRef;
 use swarmer_plan::spec::json::TasksByService;
+use swarmer_plan::spec::labels::SERVICE_NAME_LABEL;
 use swarmer_plan::spec::pins::{HERE, ServiceVolumes, Tasks, constraint, label};
 use swarmer_plan::spec::task::TaskState;
 use swarmer_plan::spec::views::ListedContainerView;
@@ -19,7 +20,6 @@ use swarmer_runtime::http_client::{Request, escape_path};
 use super::error::EngineError;
 use super::lists::{ALL_CONTAINERS, Filter, parse_list};
 use super::local::LocalEngine;
-use super::volumes::SERVICE;
 
 const PULL: Duration = Duration::from_mins(5);
 /// For a container at a low CPU limit, about half of the attempts fail.
@@ -84,7 +84,7 @@ impl LocalEngine {
         let users = all.iter().map(ListedContainerView).map(|user| VolumeUser {
             id: user.id().to_owned(),
             name: user.names().next().unwrap_or_default().replace('/', ""),
-            service: user.label(SERVICE).to_owned(),
+            service: user.label(SERVICE_NAME_LABEL).to_owned(),
             paused: user.state() == "paused",
         });
         Ok(users.collect())

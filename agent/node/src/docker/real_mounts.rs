@@ -10,12 +10,12 @@ use serde_json::Value;
 use swarmer_plan::spec::checksum::checksum;
 use swarmer_plan::spec::host_data::covers;
 use swarmer_plan::spec::json::{items, string};
-use swarmer_plan::spec::labels::CACHE_LABEL;
+use swarmer_plan::spec::labels::{CACHE_LABEL, SERVICE_NAME_LABEL};
 use swarmer_plan::spec::views::{ListedContainerView, VolumeView};
 use swarmer_plan::volumes::ImmovableMount;
 
 use super::image_files::ImageFiles;
-use super::volumes::{SERVICE, is_anonymous};
+use super::volumes::is_anonymous;
 
 /// These file system types keep nothing on this node's disks.
 const NOT_ON_DISK: [&str; 7] = ["nfs", "nfs4", "cifs", "smb3", "ceph", "glusterfs", "tmpfs"];
@@ -137,7 +137,7 @@ pub(super) fn classify(volumes: &Value, containers: &Value) -> RealMounts {
             continue;
         }
         for container in items(containers).map(ListedContainerView) {
-            let Some(service) = container.find_label(SERVICE) else {
+            let Some(service) = container.find_label(SERVICE_NAME_LABEL) else {
                 continue;
             };
             let mounts = container
@@ -213,8 +213,7 @@ mod tests {
         ]);
         let mount = |volume: &Value| json!({ "Name": volume["Name"], "Destination": "/d" });
         let mounts: Vec<Value> = items(&volumes).map(mount).collect();
-        let containers =
-            json!([{ "Labels": { SERVICE: "db" }, "Mounts": mounts }, { "Mounts": mounts }]);
+        let containers = json!([{ "Labels": { SERVICE_NAME_LABEL: "db" }, "Mounts": mounts }, { "Mounts": mounts }]);
         let found = classify(&volumes, &containers);
         assert_eq!(
             Vec::from_iter(found.with_options),

@@ -4,13 +4,14 @@ use std::collections::HashMap;
 
 use bollard::models::EventMessage;
 use futures_util::stream::BoxStream;
+use swarmer_plan::spec::labels::SERVICE_NAME_LABEL;
 use swarmer_plan::spec::pins::is_name;
 use swarmer_plan::spec::views::{ContainerView, MountPointView, VolumeView};
 
 use super::error::EngineError;
 use super::local::LocalEngine;
 use super::placeholders::LABEL;
-use super::volumes::{SERVICE, is_anonymous};
+use super::volumes::is_anonymous;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum VolumeEvent {
@@ -23,7 +24,9 @@ fn volume_event(event: EventMessage) -> Option<VolumeEvent> {
     let actor = event.actor?;
     let labels = actor.attributes?;
     match event.action?.as_str() {
-        "start" if labels.contains_key(SERVICE) => actor.id.map(VolumeEvent::TaskStarted),
+        "start" if labels.contains_key(SERVICE_NAME_LABEL) => {
+            actor.id.map(VolumeEvent::TaskStarted)
+        }
         "destroy" if labels.contains_key(LABEL) => Some(VolumeEvent::PlaceholderRemoved),
         _ => None,
     }
@@ -55,7 +58,7 @@ impl LocalEngine {
     /// The service of a task's container, and the named volumes that the container really mounts.
     pub async fn task_volumes(&self, id: &str) -> Result<Vec<(String, String)>, EngineError> {
         let container = self.inspect_container(id).await?;
-        let Some(service) = ContainerView(&container).find_label(SERVICE) else {
+        let Some(service) = ContainerView(&container).find_label(SERVICE_NAME_LABEL) else {
             return Ok(Vec::new());
         };
         let mounts = ContainerView(&container).mounts();

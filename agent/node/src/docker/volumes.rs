@@ -5,11 +5,10 @@ use std::path::PathBuf;
 
 use serde_json::Value;
 use swarmer_plan::spec::json::items;
-use swarmer_plan::spec::labels::CACHE_LABEL;
+use swarmer_plan::spec::labels::{CACHE_LABEL, SERVICE_NAME_LABEL};
 use swarmer_plan::spec::views::{ListedContainerView, MountPointView, MountView, VolumeView};
 use swarmer_plan::spec::{Node, Spec};
 
-pub(super) const SERVICE: &str = "com.docker.swarm.service.name";
 /// The length of the name that Docker generates for an anonymous volume.
 const ANONYMOUS: usize = 64;
 
@@ -35,7 +34,7 @@ pub(super) fn local(listed: &Value, running: &Value) -> Vec<LocalVolume> {
     for container in items(running).map(ListedContainerView) {
         for volume in container.mounts().filter_map(MountPointView::name) {
             let user = users.entry(volume).or_default();
-            *user = container.find_label(SERVICE).unwrap_or(user);
+            *user = container.find_label(SERVICE_NAME_LABEL).unwrap_or(user);
         }
     }
     items(listed)

@@ -11,10 +11,11 @@ use swarmer_cluster::store::{Answer, Question, Store};
 use swarmer_core::model::UnixMillis;
 use swarmer_plan::deploys::exit_causes::{EARLIER_CONTAINERS, EXIT_CAUSES, ExitCauses, short};
 use swarmer_plan::facts;
+use swarmer_plan::spec::labels::SERVICE_NAME_LABEL;
 use swarmer_plan::spec::views::ListedContainerView;
 use swarmer_runtime::task::{Shutdown, clock};
 
-use super::memory::{MemoryKills, SERVICE_NAME};
+use super::memory::MemoryKills;
 use crate::docker::{Containers as _, EngineError, Event, LocalEngine};
 
 const RECONNECT: Duration = Duration::from_secs(5);
@@ -66,14 +67,14 @@ async fn follow(
     // The events that Docker still has explain the exits during the agent's absence.
     let mut events = engine.events_since(0).await?;
     let engine_start = engine.start_time().await?;
-    let exited = engine.exited_containers(SERVICE_NAME).await?;
+    let exited = engine.exited_containers(SERVICE_NAME_LABEL).await?;
     let exited = Vec::from_iter(exited.iter().map(ListedContainerView));
     let is_earlier = |container: &ListedContainerView| {
         UnixMillis(container.created_seconds().saturating_mul(1000)) < engine_start
     };
     let mut services = BTreeSet::new();
     let last = exited.iter().filter(|container| {
-        is_earlier(container) && services.insert(container.label(SERVICE_NAME))
+        is_earlier(container) && services.insert(container.label(SERVICE_NAME_LABEL))
     });
     let last = Vec::from_iter(last.map(|container| short(container.id()).to_owned()));
     report.set(EARLIER_CONTAINERS, (engine_start, last));

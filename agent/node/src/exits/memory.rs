@@ -6,12 +6,12 @@ use futures_util::{StreamExt as _, stream};
 use serde_json::Value;
 use swarmer_cluster::store::report::Report;
 use swarmer_plan::health::crashes::{KILLED, MEMORY_KILLS, MemoryKill};
+use swarmer_plan::spec::labels::SERVICE_NAME_LABEL;
 use swarmer_plan::spec::views::{ContainerView, ListedContainerView};
 use swarmer_runtime::task::clock;
 
 use crate::docker::{Filter, LocalEngine};
 
-pub(super) const SERVICE_NAME: &str = "com.docker.swarm.service.name";
 const REMEMBERED: usize = 10;
 const AT_ONCE: usize = 8;
 /// The next exit is not handled until the containers have been measured.
@@ -39,7 +39,7 @@ impl MemoryKills {
 
 /// Docker's flag alone is no proof, because it is also set when the kernel kills another process.
 fn read_kill(container: &Value) -> Option<MemoryKill> {
-    let service = ContainerView(container).find_label(SERVICE_NAME)?;
+    let service = ContainerView(container).find_label(SERVICE_NAME_LABEL)?;
     (ContainerView(container).exit_code() == Some(KILLED)).then(|| MemoryKill {
         service: service.to_owned(),
         time: clock::unix_millis(),
@@ -58,7 +58,7 @@ async fn largest(engine: &LocalEngine) -> Option<(String, u64)> {
         measurements.push(async move {
             let container = ListedContainerView(container);
             let usage = engine.usage(container.id(), true).await?;
-            let name = container.find_label(SERVICE_NAME);
+            let name = container.find_label(SERVICE_NAME_LABEL);
             let name = name.or(container.names().next()).unwrap_or_default();
             Some((name.trim_start_matches('/').to_owned(), usage.memory_bytes?))
         });

@@ -6,13 +6,14 @@
 use serde_json::Value;
 
 use crate::spec::json::items;
+use crate::spec::labels::TASK_ID_LABEL;
 use crate::spec::views::ListedContainerView;
 
 /// Returns the IDs of the stopped tasks in the answer to `GET /containers/json`.
 pub fn stopped_tasks(containers: &Value) -> Vec<&str> {
     let is_stopped_task = |container: &ListedContainerView| {
         // `docker commit` copies the labels into an image, so a user's container can have them too.
-        let task = container.label("com.docker.swarm.task.id");
+        let task = container.label(TASK_ID_LABEL);
         let is_named = |name: &str| name.rsplit('.').next() == Some(task);
         container.state() == "exited" && !task.is_empty() && container.names().any(is_named)
     };
@@ -29,7 +30,7 @@ mod tests {
 
     #[test]
     fn only_the_stopped_containers_that_swarm_made_are_found() {
-        let task = json!({ "com.docker.swarm.task.id": "t1" });
+        let task = json!({ TASK_ID_LABEL: "t1" });
         let containers = json!([
             { "Id": "task", "Names": ["/shop_web.1.t1"], "State": "exited", "Labels": task },
             { "Id": "running", "Names": ["/shop_web.2.t1"], "State": "running", "Labels": task },

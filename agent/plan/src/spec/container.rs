@@ -8,6 +8,7 @@ use std::net::IpAddr;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
+use super::labels::{SERVICE_ID_LABEL, SERVICE_NAME_LABEL};
 use super::mask::Secrets;
 
 #[derive(Clone, Default, PartialEq)]
@@ -57,8 +58,8 @@ impl Container {
     /// Id and name of the Swarm service, if the container is a task.
     pub fn task_of(&self) -> Option<(&str, &str)> {
         let label = |name| self.labels.get(name).map(String::as_str);
-        let id = label("com.docker.swarm.service.id")?;
-        let name = label("com.docker.swarm.service.name")?;
+        let id = label(SERVICE_ID_LABEL)?;
+        let name = label(SERVICE_NAME_LABEL)?;
         (!id.is_empty() && !name.is_empty()).then_some((id, name))
     }
 

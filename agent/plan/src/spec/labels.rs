@@ -3,6 +3,11 @@
 /// The label by which Docker finds a stack's services, networks, configs and secrets.
 pub const STACK_LABEL: &str = "com.docker.stack.namespace";
 
+/// Swarm sets these three on the container of each task.
+pub const SERVICE_ID_LABEL: &str = "com.docker.swarm.service.id";
+pub const SERVICE_NAME_LABEL: &str = "com.docker.swarm.service.name";
+pub const TASK_ID_LABEL: &str = "com.docker.swarm.task.id";
+
 /// The image as the file names it; the service's own has a digest.
 pub const IMAGE_LABEL: &str = "com.docker.stack.image";
 

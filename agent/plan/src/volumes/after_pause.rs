@@ -8,6 +8,7 @@ use std::time::Duration;
 use serde_json::Value;
 
 use crate::spec::json::string;
+use crate::spec::labels::TASK_ID_LABEL;
 
 /// Docker's defaults for health checks.
 const RETRIES: u64 = 3;
@@ -26,7 +27,7 @@ pub enum AfterPause {
 pub fn after_pause(container: &Value, uptime: Duration) -> AfterPause {
     let state = &container["State"];
     let config = &container["Config"];
-    let is_task = !string(&config["Labels"]["com.docker.swarm.task.id"]).is_empty();
+    let is_task = !string(&config["Labels"][TASK_ID_LABEL]).is_empty();
     if !is_task || state["Running"] != true || state["Health"]["Status"] != "unhealthy" {
         return AfterPause::Forget;
     }
@@ -65,7 +66,7 @@ mod tests {
                 "Health": { "Status": "unhealthy", "FailingStreak": 3 },
             },
             "Config": {
-                "Labels": { "com.docker.swarm.task.id": "t" },
+                "Labels": { TASK_ID_LABEL: "t" },
                 "Healthcheck": { "Retries": 0, "StartPeriod": 0 },
             },
         });

@@ -15,10 +15,9 @@ use swarmer_core::paths;
 
 use crate::spec::Task;
 use crate::spec::json::string;
+use crate::spec::labels::{SERVICE_NAME_LABEL, TASK_ID_LABEL};
 use crate::spec::slow_stop::exclusive_data;
 
-const SERVICE: &str = "com.docker.swarm.service.name";
-const TASK: &str = "com.docker.swarm.task.id";
 /// `SERVICE.SLOT.TASK`. A global service has the node's ID instead of a slot.
 const TASK_NAME: &str = "com.docker.swarm.task.name";
 /// Docker kills a container at the end of its grace period, but begins that period some seconds late.
@@ -120,8 +119,8 @@ impl TaskContainer {
         let slot = label(TASK_NAME).rsplit('.').nth(1).unwrap_or_default();
         (config["Managed"] == true).then(|| Self {
             id: string(&config["ID"]).to_owned(),
-            service: label(SERVICE).to_owned(),
-            task: label(TASK).to_owned(),
+            service: label(SERVICE_NAME_LABEL).to_owned(),
+            task: label(TASK_ID_LABEL).to_owned(),
             slot: slot.to_owned(),
             data: exclusive_data(host_config).map(normalize).collect(),
             is_running: config["State"]["Running"] == true,
@@ -246,7 +245,7 @@ mod tests {
         let service = task_name.split('.').next();
         json!({
             "ID": task_name, "Managed": true, "State": { "Running": true },
-            "Config": { "Labels": { SERVICE: service, TASK_NAME: task_name } },
+            "Config": { "Labels": { SERVICE_NAME_LABEL: service, TASK_NAME: task_name } },
         })
     }
 

@@ -8,6 +8,7 @@ use swarmer_cli::hosts::changes::needs_start;
 use swarmer_cli::hosts::facts::{Container, Docker, Engine, Swarm};
 use swarmer_plan::daemon_json::{self, Additions, DaemonJson};
 use swarmer_plan::spec::json::{items, string};
+use swarmer_plan::spec::labels::TASK_ID_LABEL;
 use swarmer_plan::spec::views::{ContainerView, InfoView, ListedContainerView};
 use swarmer_runtime::disk;
 use swarmer_runtime::http_client::{AgentClient, Answer, Request, Target};
@@ -115,7 +116,7 @@ pub(super) fn containers(runtime: &Runtime) -> Result<Vec<Container>, Failure> {
         containers.push(Container {
             id,
             name: name.trim_start_matches('/').to_owned(),
-            is_task: ListedContainerView(listed).has_label("com.docker.swarm.task.id"),
+            is_task: ListedContainerView(listed).has_label(TASK_ID_LABEL),
             auto_remove: details["HostConfig"]["AutoRemove"] == true,
         });
     }

@@ -13,13 +13,12 @@ use futures_util::future::join_all;
 use rustls::ClientConfig;
 use serde_json::Value;
 use swarmer_api::swarm::Usage;
+use swarmer_plan::spec::labels::{SERVICE_ID_LABEL, TASK_ID_LABEL};
 use swarmer_plan::spec::views::ListedContainerView;
 use swarmer_runtime::http_client::{AgentClient, Request, Target, escape_path};
 
 use crate::docker::{EngineError, Filter, LocalEngine};
 
-const SERVICE_ID: &str = "com.docker.swarm.service.id";
-const TASK_ID: &str = "com.docker.swarm.task.id";
 /// Docker answers after two samples, which it takes once per second.
 const CONTAINER_TIMEOUT: Duration = Duration::from_millis(3500);
 /// For all tasks of one node, including the connection to it.
@@ -36,7 +35,7 @@ pub struct UsageReader {
 impl UsageReader {
     /// The usage of a service's tasks on this node.
     pub async fn local(&self, service_id: &str) -> Result<UsageByTask, EngineError> {
-        let filter = Filter::label(&format!("{SERVICE_ID}={service_id}"));
+        let filter = Filter::label(&format!("{SERVICE_ID_LABEL}={service_id}"));
         let containers = self.engine.running_containers(filter).await?;
         let reads = containers.iter().map(|container| self.container(container));
         Ok(join_all(reads).await.into_iter().flatten().collect())
@@ -44,7 +43,7 @@ impl UsageReader {
 
     async fn container(&self, container: &Value) -> Option<(String, Usage)> {
         let container = ListedContainerView(container);
-        let task = container.find_label(TASK_ID)?;
+        let task = container.find_label(TASK_ID_LABEL)?;
         let read = self.engine.usage(container.id(), false);
         let usage = tokio::time::timeout(CONTAINER_TIMEOUT, read).await.ok()??;
         Some((task.to_owned(), usage))

@@ -10,6 +10,7 @@ use swarmer_compose::{Note, PinnedVolume, Translation};
 use swarmer_copier::read_parts;
 use swarmer_core::model::size;
 use swarmer_plan::problem_code::ProblemCode;
+use swarmer_plan::spec::labels::TASK_ID_LABEL;
 use swarmer_plan::spec::stack::Stack;
 use swarmer_plan::spec::views::{ListedContainerView, VolumeView};
 use swarmer_plan::spec::volume_names::directory_volume;
@@ -27,7 +28,6 @@ use crate::os::Os;
 use crate::terminal::{consent, output, progress};
 
 const PART_TIMEOUT: Duration = Duration::from_mins(5);
-const TASK_LABEL: &str = "com.docker.swarm.task.id";
 const LOAD_BY_HAND: &str = "load the data afterwards with `swarmer cp` or `swarmer exec`";
 
 /// Refuses `--copy-data` on macOS. Docker's volumes are inside a virtual machine there, and the files of a bind mount
@@ -251,7 +251,7 @@ impl Source {
         // Swarm tasks do not count for a volume that stays in place, because the server's plan checks those.
         let writer = project
             .writers(name)
-            .find(|one| !(is_in_place && one.has_label(TASK_LABEL)));
+            .find(|one| !(is_in_place && one.has_label(TASK_ID_LABEL)));
         // A volume that merely has the same name may belong to anything.
         let is_own = mounted.is_some() || local.has_label(PROJECT_LABEL);
         (is_in_place || is_own && local.is_plain()).then(|| Self {
