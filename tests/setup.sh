@@ -144,23 +144,13 @@ linters() {
         npm ci --prefix "$here/agent/ui" --include=dev --ignore-scripts --no-audit --no-fund
 }
 
-has_rust_target() {
-    [ -d "$(cd "$here" && rustc --print target-libdir --target "$1")" ]
-}
-
-# The tools of `make dist`. If rustup cannot install a target, tools/dist/cargo.sh compiles its standard library.
+# The tools of `make dist`. Only the LLVM tools of the compiler's own version can read its profiles.
 cross_compilers() {
     set -- cargo-zigbuild==0.25.1 ziglang==0.17.1
     pinned target/zig "$*" sh -c 'python3 -m venv "$0" && "$0/bin/pip" install -q --no-compile "$@"' "$here/target/zig" "$@"
-    for target in x86_64-unknown-linux-gnu aarch64-unknown-linux-gnu aarch64-apple-darwin; do
-        if has_rust_target $target; then
-            continue
-        elif (cd "$here" && rustup target add $target) >/dev/null 2>&1; then
-            echo "setup: installed the Rust target $target"
-        else
-            from_conda rust-src --no-deps "rust-src=$(cd "$here" && rustc --version | cut -d ' ' -f 2)"
-        fi
-    done
+    (cd "$here" && rustup --quiet component add llvm-tools &&
+        rustup --quiet target add x86_64-unknown-linux-gnu aarch64-unknown-linux-gnu aarch64-apple-darwin) ||
+        missing="$missing rustup(llvm-tools,targets)"
 }
 
 # The packages that the web UI bundles, for their licence files.
@@ -592,7 +582,6 @@ consul)
     ;;
 dist)
     cross_compilers
-    from_conda llvm "llvm-tools=$(cd "$here" && rustc -vV | sed -n 's/^LLVM version: //p')"
     pinned target/ui-packages "$(sha256sum <"$here/agent/ui/package-lock.json")" ui_packages
     ;;
 sbom)

@@ -30,7 +30,6 @@ check_glibc() {
 # Prints what this machine lacks for pgo.sh.
 missing_for_pgo() {
     unshare --net --mount --pid --fork true 2>/dev/null || echo 'full root privileges'
-    [ -x target/llvm/bin/llvm-profdata ] || echo 'llvm-profdata, which make dist installs with micromamba'
     for tool in dnsperf h2load; do command -v $tool >/dev/null || echo $tool; done
 }
 

@@ -23,7 +23,7 @@ build '-Cprofile-generate -Cllvm-args=-runtime-counter-relocation -Clinker=cc'
 mv "$target/${system%%.*}/release/swarmer" "$work/instrumented"
 LLVM_PROFILE_FILE=$work/raw/%p%c.profraw cargo run --release --locked -p swarmer-benchmarks -- \
     --swarmer "$work/instrumented" --only puts,gets,dns,proxy --peers two-nodes --clients own --quick --rounds 1 >/dev/null
-target/llvm/bin/llvm-profdata merge --output "$work/swarmer.profdata" "$work/raw"
+"$(rustc --print target-libdir)/../bin/llvm-profdata" merge --output "$work/swarmer.profdata" "$work/raw"
 rm -r "$work/raw" "$work/instrumented"
 
 build "-Cprofile-use=$work/swarmer.profdata"
