@@ -188,7 +188,7 @@ impl Job<'_> {
         .await?;
         // The uploads may have taken hours.
         restic.check_owner(self.me).await?;
-        let tags = cluster_tags(&manifest, requested);
+        let tags = cluster_tags(&manifest, requested, !gaps.is_empty());
         restic.store(&path, CLUSTER_HOST, time, &tags, true).await?;
         Ok(Draft { manifest, gaps })
     }

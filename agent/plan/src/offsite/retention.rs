@@ -22,17 +22,15 @@ fn kept_ids<'a>(
 }
 
 /// Returns the IDs of the expired backups, and of the snapshots of images and volumes that no remaining backup uses.
-/// An incomplete backup never displaces a complete one. Backups of a newer format and the snapshots of other
-/// programs stay. `short` means that the repository's disk is nearly full.
+/// A backup never displaces one that restores more. Backups of a newer format and the snapshots of other programs
+/// stay. `short` means that the repository's disk is nearly full.
 pub fn expired(snapshots: &[Snapshot], retention: Retention, short: bool) -> Vec<String> {
     let all = backups(snapshots);
     let known = || all.iter().filter(|backup| backup.format <= FORMAT);
-    let mut ids = kept_ids(known(), retention, short);
-    ids.extend(kept_ids(
-        known().filter(|backup| backup.complete),
-        retention,
-        short,
-    ));
+    let classes: [fn(&&OffsiteBackup) -> bool; 3] =
+        [|_| true, |one| one.complete, |one| one.is_whole()];
+    let kept_of = |class| kept_ids(known().filter(class), retention, short);
+    let ids = Vec::from_iter(classes.into_iter().flat_map(kept_of));
     let stays = |backup: &&OffsiteBackup| backup.format > FORMAT || ids.contains(&backup.snapshot);
     let (staying, going): (Vec<_>, Vec<_>) = all.iter().partition(stays);
     let is_used = |snapshot: &Snapshot| {
@@ -82,6 +80,18 @@ mod tests {
             "foreign laptop",
         ]);
         assert_eq!(found, ["c1", "i1", "old", "interrupted"]);
+    }
+
+    #[test]
+    fn a_backup_with_gaps_does_not_displace_a_whole_one() {
+        let found = expired_of(&[
+            "c1 swarmer-cluster swarmer-cluster format=1 time=1 uses=v1",
+            "c2 swarmer-cluster swarmer-cluster format=1 time=2 gaps",
+            "c3 swarmer-cluster swarmer-cluster format=1 time=3 gaps",
+            "c4 swarmer-cluster swarmer-cluster format=1 time=4 uses=lost",
+            "v1 swarmer",
+        ]);
+        assert_eq!(found, ["c2"]);
     }
 
     #[test]

@@ -14,6 +14,7 @@ pub const CLUSTER_HOST: &str = "swarmer-cluster";
 pub const IMAGES_TAG: &str = "swarmer-images";
 const CLUSTER_TAG: &str = "swarmer-cluster";
 const REQUESTED_TAG: &str = "requested";
+const GAPS_TAG: &str = "gaps";
 
 /// An entry of `restic snapshots --json`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
@@ -77,10 +78,20 @@ pub struct OffsiteBackup {
     pub uses: Vec<String>,
     /// Whether all snapshots that the backup uses exist.
     pub complete: bool,
+    /// Whether a failure has left something out. The rest of the backup can be restored.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub has_gaps: bool,
+}
+
+impl OffsiteBackup {
+    /// Whether a restore brings back everything that the backup should have.
+    pub fn is_whole(&self) -> bool {
+        self.complete && !self.has_gaps
+    }
 }
 
 /// The tags of a cluster snapshot. Listing and retention need only these, so they download no manifest.
-pub fn cluster_tags(manifest: &Manifest, requested: bool) -> Vec<String> {
+pub fn cluster_tags(manifest: &Manifest, requested: bool, has_gaps: bool) -> Vec<String> {
     let mut tags = vec![
         CLUSTER_TAG.to_owned(),
         format!("format={}", manifest.format),
@@ -90,6 +101,7 @@ pub fn cluster_tags(manifest: &Manifest, requested: bool) -> Vec<String> {
     // Whole IDs would make the table of `restic snapshots` unreadable.
     tags.extend(manifest.uses().map(|id| format!("uses={id:.12}")));
     tags.extend(requested.then(|| REQUESTED_TAG.to_owned()));
+    tags.extend(has_gaps.then(|| GAPS_TAG.to_owned()));
     tags
 }
 
@@ -104,6 +116,7 @@ pub fn backups(snapshots: &[Snapshot]) -> Vec<OffsiteBackup> {
         requested: snapshot.has_tag(REQUESTED_TAG),
         uses: snapshot.values("uses").map(str::to_owned).collect(),
         complete: snapshot.values("uses").all(exists),
+        has_gaps: snapshot.has_tag(GAPS_TAG),
     };
     let of_cluster = snapshots
         .iter()

@@ -210,6 +210,7 @@ fn an_incomplete_backup_is_refused_and_older_ones_are_offered() {
         bytes: 0,
         requested: false,
         uses: Vec::new(),
+        has_gaps: false,
         complete,
     };
     let all = [

@@ -216,7 +216,7 @@ async fn list(client: &AgentClient, json: bool) -> Result<(), Failure> {
     }
     let mut table = Table::new(&["BACKUP", "TIME (UTC)", "SIZE", "STATE"]);
     for backup in backups.iter().rev() {
-        let state = match (backup.complete, &summary.health.damage) {
+        let state = match (backup.is_whole(), &summary.health.damage) {
             (false, _) => "incomplete",
             (true, Some(_)) => "may be damaged",
             (true, None) => "ok",
