@@ -105,11 +105,13 @@ impl Consent {
     }
 }
 
+const LOSSES: [&str; 5] = ["cluster", "quorum", "swarm", "images", "containers"];
+
 /// The option of commands that may cost the cluster its quorum.
 #[derive(Args)]
 pub(crate) struct Force {
     /// Proceed even though the cluster, its quorum or its Swarm will be lost. LOSS is cluster, quorum or swarm. `swarmer leave` also accepts images and containers, and with any LOSS does not wait for stopping containers
-    #[arg(long = "force", id = "force", value_name = "LOSS")]
+    #[arg(long = "force", id = "force", value_name = "LOSS", value_parser = LOSSES, hide_possible_values = true)]
     pub(crate) loss: Option<String>,
 }
 

@@ -12,7 +12,6 @@ use swarmer_core::model::Impact;
 use swarmer_plan::volumes::unmovable::only_copies;
 
 const PATH: &str = "/v1/swarmer/leave";
-const LOSSES: [&str; 5] = ["cluster", "quorum", "swarm", "images", "containers"];
 
 #[derive(Args)]
 pub struct Arguments {
@@ -29,12 +28,6 @@ pub struct Arguments {
 }
 
 pub(crate) async fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<(), Failure> {
-    // Any other value has no effect.
-    let force = arguments
-        .force
-        .loss
-        .as_deref()
-        .filter(|loss| LOSSES.contains(loss));
     let client = match (&arguments.node, connect.is_from_outside()) {
         (Some(node), true) => cluster_status::connect_to(node, connect).await?,
         (None, true) => {
@@ -79,7 +72,7 @@ pub(crate) async fn run(arguments: &Arguments, connect: &Connect<'_>) -> Result<
         .yes
         .confirm_loss(&act, &impact, &arguments.force, connect.json())?;
     // A graver loss than the real one must not make the node abandon its volumes or images.
-    let query = match (force, &impact.loses) {
+    let query = match (arguments.force.loss.as_deref(), &impact.loses) {
         (Some("images"), None) => "?force=images",
         (Some(_), None) => "?no_wait",
         _ => &accepted,
