@@ -1,12 +1,9 @@
 //! Waits for the cluster, as one of the hosts sees it.
 
-use std::net::SocketAddr;
 use std::time::Duration;
 
-use swarmer_core::model::{
-    ClusterStatus, Finding, FindingCode, MemberStatus, duration, is_alive, text,
-};
-use swarmer_plan::{facts, health};
+use swarmer_core::model::{ClusterStatus, Finding, MemberStatus, duration, text};
+use swarmer_plan::health;
 use swarmer_runtime::task::clock;
 
 use super::host::Host;
@@ -86,7 +83,7 @@ pub(super) async fn healthy(
     let missing = async || {
         let status = observer.status().await?;
         let mut findings = health::upgrade_blockers(&status);
-        findings.extend(unsettled_managers(&status));
+        findings.extend(health::unsettled_managers(&status));
         findings.retain(|finding| counts(finding) && !finding.code.is_about_application());
         let texts: Vec<String> = findings.iter().map(ToString::to_string).collect();
         let missing = not_joined(plan, &status).or((!texts.is_empty()).then(|| texts.join("; ")));
@@ -95,30 +92,6 @@ pub(super) async fn healthy(
         Ok(missing.or((!is_confirmed).then(|| "almost done".to_owned())))
     };
     until_set_up("the cluster is healthy", plan, missing).await
-}
-
-/// The voting servers that the Swarm does not list as managers at their present addresses. Such an engine is about to
-/// be promoted, or to rejoin the Swarm and restart its containers, even if its last report was healthy.
-fn unsettled_managers(status: &ClusterStatus) -> Vec<Finding> {
-    let voters = Vec::from_iter(
-        status
-            .members
-            .iter()
-            .filter(|member| member.voter && is_alive(member)),
-    );
-    if voters.len() < 3 {
-        return Vec::new();
-    }
-    let unsettled = voters.iter().filter(|voter| {
-        let node = voter.reported(facts::SWARM_NODE);
-        let listed = status.swarm.managers.get(&node);
-        let listed = listed.and_then(|listed| listed.parse::<SocketAddr>().ok());
-        !node.is_empty() && listed.is_none_or(|listed| listed.ip().to_string() != voter.address)
-    });
-    let problem = "is not yet a Swarm manager at its address";
-    unsettled
-        .map(|voter| Finding::warns(FindingCode::SwarmAddressOutdated, &voter.name, problem))
-        .collect()
 }
 
 fn not_joined(plan: &Plan, status: &ClusterStatus) -> Option<String> {
@@ -136,42 +109,4 @@ fn not_joined(plan: &Plan, status: &ClusterStatus) -> Option<String> {
     });
     let labels: Vec<&str> = absent.map(|part| part.host.label()).collect();
     (!labels.is_empty()).then(|| format!("not a live member yet: {}", text::list(&labels)))
-}
-
-#[cfg(test)]
-mod tests {
-    use swarmer_core::model::MemberSummary;
-
-    use super::*;
-
-    #[test]
-    fn a_setup_waits_until_each_voter_manages_the_swarm_at_its_address() {
-        let voter = |number: u8| MemberSummary {
-            name: format!("s{number}"),
-            address: format!("10.0.0.{number}"),
-            status: "alive".into(),
-            voter: true,
-            report: [(facts::SWARM_NODE.key.to_owned(), format!("n{number}"))].into(),
-            ..MemberSummary::default()
-        };
-        for (voters, listed, expected) in [
-            (3, &[(1, 1), (2, 2), (3, 3)][..], vec![]),
-            (3, &[(1, 9), (2, 2)], vec!["s1", "s3"]),
-            (3, &[(2, 2), (3, 3)], vec!["s1"]),
-            // A single manager cannot correct its address.
-            (1, &[(1, 9)], vec![]),
-        ] {
-            let mut status = ClusterStatus {
-                members: (1..=voters).map(voter).collect(),
-                ..ClusterStatus::default()
-            };
-            let managers = listed
-                .iter()
-                .map(|(node, at)| (format!("n{node}"), format!("10.0.0.{at}:2377")));
-            status.swarm.managers = managers.collect();
-            let found = unsettled_managers(&status);
-            let names = Vec::from_iter(found.iter().map(|finding| finding.subject.to_string()));
-            assert_eq!(names, expected, "{listed:?}");
-        }
-    }
 }

@@ -51,6 +51,7 @@ pub use keys::deployer_can_write;
 pub use lost_volumes::{Applications, explain_lost_volumes, group_lost_volumes};
 pub use nodes::{date_outages, node_condition};
 pub use offsite::backups_line;
+pub use swarm::unsettled_managers;
 
 /// A node's last renewal can reach the leader this long after the node has died.
 const RENEWAL_IN_TRANSIT: Duration = Duration::from_millis(200);

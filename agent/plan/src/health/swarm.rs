@@ -7,7 +7,7 @@ use swarmer_core::model::{
     ClusterStatus, Finding, FindingCode, FindingSubject, MemberSummary, is_alive, list,
 };
 
-use super::{heard, list_of};
+use super::{alive, heard, list_of};
 use crate::facts;
 use crate::spec::swarm::{EngineRole, host};
 use crate::swarm::Waiting;
@@ -155,11 +155,7 @@ fn locked(status: &ClusterStatus) -> Option<Finding> {
 
 /// The Swarm goes on listing a manager where it was when it joined.
 fn former_address(status: &ClusterStatus, member: &MemberSummary) -> Option<Finding> {
-    let listed = status
-        .swarm
-        .managers
-        .get(&member.reported(facts::SWARM_NODE))?;
-    let listed = host(listed);
+    let listed = listed_address(status, member)?;
     (listed != member.address && status.members.len() > 1).then(|| {
         let problem = format!("is listed in the Swarm at {listed}, which is not its address");
         Finding::warns(FindingCode::SwarmAddressOutdated, &member.name, problem)
@@ -169,6 +165,27 @@ fn former_address(status: &ClusterStatus, member: &MemberSummary) -> Option<Find
                 _ => "The node's agent corrects the address as soon as the other managers are healthy.",
             })
     })
+}
+
+/// The address at which the Swarm lists the member as a manager.
+fn listed_address<'s>(status: &'s ClusterStatus, member: &MemberSummary) -> Option<&'s str> {
+    let node = member.reported(facts::SWARM_NODE);
+    status.swarm.managers.get(&node).map(|listed| host(listed))
+}
+
+/// The voting servers that the Swarm does not list as managers at their present addresses. Such an engine is about to
+/// be promoted, or to rejoin the Swarm and restart its containers, even if its last report was healthy.
+pub fn unsettled_managers(status: &ClusterStatus) -> Vec<Finding> {
+    let voters = || alive(status).filter(|member| member.voter);
+    if voters().count() < 3 {
+        return Vec::new();
+    }
+    let problem = "is not yet a Swarm manager at its address";
+    voters()
+        .filter(|voter| !voter.reported(facts::SWARM_NODE).is_empty())
+        .filter(|voter| listed_address(status, voter) != Some(&voter.address))
+        .map(|voter| Finding::warns(FindingCode::SwarmAddressOutdated, &voter.name, problem))
+        .collect()
 }
 
 /// Networks of the Swarm with addresses that the site uses, too.
@@ -272,6 +289,31 @@ fn engine(member: &MemberSummary) -> Option<Finding> {
 mod tests {
     use super::super::tests::{report, whole};
     use super::*;
+
+    #[test]
+    fn a_voter_is_settled_when_it_manages_the_swarm_at_its_address() {
+        for (voters, listed, expected) in [
+            (3, &[(1, 1), (2, 2), (3, 3)][..], vec![]),
+            (3, &[(1, 9), (2, 2)], vec!["s1", "s3"]),
+            (3, &[(2, 2), (3, 3)], vec!["s1"]),
+            // A single manager cannot correct its address.
+            (1, &[(1, 9)], vec![]),
+        ] {
+            let mut status = whole();
+            status.members.truncate(voters);
+            for (number, voter) in (1..).zip(&mut status.members) {
+                voter.address = format!("10.0.0.{number}");
+                report(voter, facts::SWARM_NODE, &format!("n{number}"));
+            }
+            let managers = listed
+                .iter()
+                .map(|(node, at)| (format!("n{node}"), format!("10.0.0.{at}:2377")));
+            status.swarm.managers = managers.collect();
+            let found = unsettled_managers(&status);
+            let names = Vec::from_iter(found.iter().map(|finding| finding.subject.to_string()));
+            assert_eq!(names, expected, "{listed:?}");
+        }
+    }
 
     #[test]
     fn only_a_voting_server_must_be_a_manager() {
