@@ -65,7 +65,14 @@ views! {
 
 labeled!(Self: ListedContainerView<'j>, ContainerView<'j>, VolumeView<'j>);
 
-impl VolumeView<'_> {
+impl<'j> VolumeView<'j> {
+    /// The host directory that the volume binds instead of having its own.
+    pub fn bound_directory(self) -> Option<&'j str> {
+        let mut flags = self.options()["o"].as_str()?.split(',');
+        let is_bind = flags.any(|flag| matches!(flag, "bind" | "rbind"));
+        self.options()["device"].as_str().filter(|_| is_bind)
+    }
+
     /// Whether the volume is a plain directory, without another driver or options such as those of NFS.
     pub fn is_plain(self) -> bool {
         let options = self.options().as_object();

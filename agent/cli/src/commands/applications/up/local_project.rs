@@ -1,12 +1,13 @@
 //! What `docker compose` has of a project in this machine's Docker Engine.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 use swarmer_plan::spec::stack::Stack;
-use swarmer_plan::spec::views::{ListedContainerView, NetworkView};
+use swarmer_plan::spec::views::{ListedContainerView, MountPointView, NetworkView, VolumeView};
 use swarmer_runtime::http_client::{AgentClient, Target, escape_path};
 
 use crate::client::connect;
@@ -26,6 +27,8 @@ pub(super) struct LocalProject<'s> {
     engine: Option<AgentClient>,
     /// All of the engine's, since any of them can write to the project's data. The newest is first.
     containers: Vec<Value>,
+    /// The volumes of the running containers, by name.
+    volumes: BTreeMap<String, Value>,
 }
 
 impl<'s> LocalProject<'s> {
@@ -40,11 +43,19 @@ impl<'s> LocalProject<'s> {
             directory,
             engine,
             containers: Vec::new(),
+            volumes: BTreeMap::new(),
         };
         project.containers = project
             .get("/containers/json?all=true")
             .await
             .unwrap_or_default();
+        // The list of all volumes would wait for each volume plugin.
+        let mounts = project.running().flat_map(ListedContainerView::mounts);
+        for name in BTreeSet::from_iter(mounts.filter_map(MountPointView::name).map(str::to_owned))
+        {
+            let volume = project.volume(&name).await;
+            project.volumes.insert(name, volume.unwrap_or_default());
+        }
         project
     }
 
@@ -66,23 +77,31 @@ impl<'s> LocalProject<'s> {
             .collect()
     }
 
+    fn running(&self) -> impl Iterator<Item = ListedContainerView<'_>> {
+        let containers = self.containers.iter().map(ListedContainerView);
+        containers.filter(|one| matches!(one.state(), "running" | "paused" | "restarting"))
+    }
+
     /// The running containers that can write to `source`, which is a volume's name or a directory.
     pub(super) fn writers(&self, source: &str) -> impl Iterator<Item = ListedContainerView<'_>> {
         let data = resolved(source);
-        let containers = self.containers.iter().map(ListedContainerView);
-        containers
-            .filter(|one| matches!(one.state(), "running" | "paused" | "restarting"))
-            .filter(move |one| {
-                let mut mounts = one.mounts().filter(|mount| mount.is_writable());
-                mounts.any(|mount| match mount.name() {
-                    Some(name) => name == source,
-                    None => {
-                        let bound = resolved(mount.source());
-                        mount.kind() == "bind"
-                            && (bound.starts_with(&data) || data.starts_with(&bound))
-                    }
-                })
+        let overlaps = move |bound: PathBuf| bound.starts_with(&data) || data.starts_with(&bound);
+        self.running().filter(move |one| {
+            let mut mounts = one.mounts().filter(|mount| mount.is_writable());
+            mounts.any(|mount| {
+                mount.name() == Some(source) || self.bound_directory(mount).is_some_and(&overlaps)
             })
+        })
+    }
+
+    /// The host directory that a container binds, directly or through a volume.
+    fn bound_directory(&self, mount: MountPointView<'_>) -> Option<PathBuf> {
+        match mount.name() {
+            Some(name) => VolumeView(self.volumes.get(name)?)
+                .bound_directory()
+                .map(resolved),
+            None => (mount.kind() == "bind").then(|| resolved(mount.source())),
+        }
     }
 
     /// The volume that Compose has mounted where the stack mounts `pinned`. Its name differs from `pinned` if it is
@@ -155,6 +174,7 @@ mod tests {
             directory: Some(directory),
             engine: None,
             containers: containers.to_vec(),
+            volumes: BTreeMap::new(),
         }
     }
 
@@ -221,6 +241,27 @@ mod tests {
                 );
             }
             assert_eq!(project.writers(&path("data2")).count(), 0);
+        }
+    }
+
+    #[test]
+    fn a_volume_that_binds_a_directory_writes_to_it() {
+        let stack = Stack::default();
+        let mounts = json!([{ "Type": "volume", "Name": "db", "RW": true }]);
+        let mut project = project(
+            &stack,
+            "/srv/blog",
+            &[container("shop", "running", &mounts)],
+        );
+        for (flags, expected) in [("bind", 1), ("rw,rbind", 1), ("addr=10.0.0.1", 0)] {
+            let volume = json!({ "Options": { "o": flags, "device": "/srv/blog/data" } });
+            project.volumes.insert("db".into(), volume);
+            assert_eq!(
+                project.writers("/srv/blog/data").count(),
+                expected,
+                "{flags}"
+            );
+            assert_eq!(project.writers("/srv/blog/logs").count(), 0);
         }
     }
 
