@@ -8,12 +8,13 @@ use swarmer_core::model::size;
 use swarmer_core::state::State;
 use swarmer_plan::deploys::histories;
 use swarmer_plan::offsite::{
-    CLUSTER_HOST, FORMAT, IMAGES_TAG, ImagesPart, Manifest, Snapshot, cluster_tags, unscheduled,
+    CLUSTER_HOST, FORMAT, IMAGES_TAG, ImagesPart, Manifest, Snapshot, cluster_tags, outdated,
+    unscheduled,
 };
 use swarmer_plan::registry::PREFIX;
 use swarmer_plan::restore::restore_warning;
 use swarmer_plan::swarm::{self, CLUSTER, COPY};
-use swarmer_plan::volumes::VOLUMES;
+use swarmer_plan::volumes::{PINS, VOLUMES};
 use swarmer_runtime::site::of_this_host;
 use swarmer_runtime::task::clock;
 
@@ -46,11 +47,18 @@ impl Job<'_> {
         if let Err(error) = self.repository.restic.add_fast_offsite_key().await {
             tracing::warn!(%error, "cannot add the key file that makes restic start faster");
         }
-        let gaps = if requested {
+        let lacking = if requested {
             self.refresh_volumes().await?
         } else {
-            Vec::new()
+            let state = self.context.store.state();
+            outdated(
+                &state.get(VOLUMES)?,
+                &state.get(PINS)?,
+                clock::unix_millis(),
+            )
         };
+        let sentence = |(name, why)| format!("Volume {name} has no fresh backup: {why}.");
+        let gaps = lacking.into_iter().map(sentence).collect();
         let is_repairing = self.repair(requested).await?;
         if is_repairing {
             snapshots = self.repository.restic.snapshots().await?;

@@ -40,8 +40,8 @@ fn snapshot_of<'s>(part: &VolumePart, all: &'s [Snapshot]) -> Option<&'s Snapsho
 }
 
 impl Job<'_> {
-    /// Backs up all volumes, and waits for the results. Returns a sentence for each failure.
-    pub(super) async fn refresh_volumes(&self) -> Result<Vec<String>> {
+    /// Backs up all volumes, and waits for the results. Returns the cause of each failure.
+    pub(super) async fn refresh_volumes(&self) -> Result<BTreeMap<String, String>> {
         let store = &self.context.store;
         let since = clock::unix_millis();
         let mut active = clock::now();
@@ -61,9 +61,7 @@ impl Job<'_> {
                         .failed
                         .insert(name, "its backup did not start".to_owned());
                 }
-                let failed = found.failed.into_iter();
-                let sentence = |(name, why)| format!("Volume {name} has no fresh backup: {why}.");
-                return Ok(failed.map(sentence).collect());
+                return Ok(found.failed);
             }
             if !found.request.is_empty() {
                 requests += 1;

@@ -154,11 +154,8 @@ fn unusable(status: &ClusterStatus, volume: &Summary) -> Option<Finding> {
 }
 
 fn uncopied(status: &ClusterStatus, volume: &Summary) -> Option<Finding> {
-    let newest = volume.newest.as_ref().map(|copy| copy.time);
-    let age = status.time - newest.unwrap_or(volume.since);
     let failure = volume.failures.get(&VolumeJobKind::Backup);
-    let is_overdue = volume.every > 0 && age > Duration::from_millis(volume.every) + HOUR;
-    let finding = match (is_overdue, failure) {
+    let finding = match (volume.is_overdue(status.time), failure) {
         (true, _) => Finding::fails(
             FindingCode::VolumeBackupOverdue,
             subject(volume),

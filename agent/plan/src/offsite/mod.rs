@@ -27,6 +27,6 @@ pub use snapshots::{
     CLUSTER_HOST, IMAGES_TAG, OffsiteBackup, Snapshot, VOLUME_HOST, backups, cluster_tags, copy_of,
 };
 pub use volume_selection::{
-    CarriedOver, Refresh, carry_over, newest_backups, refresh, repair_may_forget, restorable,
-    unscheduled,
+    CarriedOver, Refresh, carry_over, newest_backups, outdated, refresh, repair_may_forget,
+    restorable, unscheduled,
 };

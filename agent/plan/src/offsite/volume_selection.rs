@@ -6,7 +6,9 @@ use swarmer_core::model::{UnixMillis, duration};
 
 use super::manifest::VolumePart;
 use super::snapshots::{CLUSTER_HOST, Snapshot, VOLUME_HOST, backups};
-use crate::volumes::{Backup, BackupStates, Pins, VolumeJobKind, Volumes, backup_group};
+use crate::volumes::{
+    Backup, BackupStates, Pins, Summary, Volume, VolumeJobKind, Volumes, backup_group,
+};
 
 /// Returns each volume's part of the newest backup that is complete for its whole group. If a group has no such
 /// backup, each volume's own newest complete one is taken. A volume without any is left out.
@@ -120,8 +122,7 @@ pub struct Refresh {
     pub failed: BTreeMap<String, String>,
 }
 
-/// Finds the volumes that have no backup from `since` or later. A volume whose schedule is off is not paused,
-/// and one that waits for its restore has no data to back up.
+/// Finds the scheduled volumes that have no backup from `since` or later.
 pub fn refresh(all: &Volumes, pins: &Pins, since: UnixMillis) -> Refresh {
     let mut refresh = Refresh::default();
     for (name, volume) in &all.volumes {
@@ -129,8 +130,7 @@ pub fn refresh(all: &Volumes, pins: &Pins, since: UnixMillis) -> Refresh {
             .backups
             .last()
             .is_some_and(|backup| backup.time >= since);
-        let has_data = volume.owner.is_some() && pins.awaited(name, volume).is_none();
-        if is_fresh || volume.schedule.every == 0 || !has_data {
+        if is_fresh || !is_scheduled(name, volume, pins) {
             continue;
         }
         let failure = volume.failures.get(&VolumeJobKind::Backup);
@@ -151,6 +151,28 @@ pub fn refresh(all: &Volumes, pins: &Pins, since: UnixMillis) -> Refresh {
         .waiting
         .extend(refresh.request.extract_if(.., is_busy));
     refresh
+}
+
+/// The volumes whose existing backups are not good enough for a scheduled off-site backup, each with the cause. One
+/// failure after a recent backup does not count.
+pub fn outdated(all: &Volumes, pins: &Pins, now: UnixMillis) -> BTreeMap<String, String> {
+    let scheduled = all
+        .volumes
+        .iter()
+        .filter(|(name, volume)| is_scheduled(name, volume, pins));
+    let causes = scheduled.filter_map(|(name, volume)| {
+        let failure = volume.failures.get(&VolumeJobKind::Backup);
+        let why = failure.map_or("its backup is overdue", |failure| &failure.why);
+        let has_only_failed = failure.is_some() && volume.backups.is_empty();
+        (has_only_failed || Summary::of(name, volume).is_overdue(now))
+            .then(|| (name.clone(), why.to_owned()))
+    });
+    causes.collect()
+}
+
+/// A volume whose schedule is off is not paused, and one that waits for its restore has no data to back up.
+fn is_scheduled(name: &str, volume: &Volume, pins: &Pins) -> bool {
+    volume.schedule.every > 0 && volume.owner.is_some() && pins.awaited(name, volume).is_none()
 }
 
 /// Sentences about the volumes that [`refresh`] has skipped, and of which `included` has an older backup.
@@ -177,7 +199,7 @@ mod tests {
     use swarmer_core::model::NodeId;
 
     use super::*;
-    use crate::volumes::{AwaitedRestore, Failure, Owner, Volume};
+    use crate::volumes::{AwaitedRestore, Failure, Owner};
 
     fn volumes(rows: &[(&str, &str, &[u64])]) -> Volumes {
         let backup = |time: &u64| Backup {
@@ -228,6 +250,33 @@ mod tests {
             ("right", 5),
             ("wal", 2)
         ]));
+    }
+
+    #[test]
+    fn a_volume_is_outdated_if_its_backup_is_overdue_or_has_never_succeeded() {
+        let now = UnixMillis(36_000_000);
+        let mut all = volumes(&[
+            ("failed-once", "a", &[35_000_000]),
+            ("never", "b", &[]),
+            ("new", "c", &[]),
+            ("off", "d", &[0]),
+            ("old", "e", &[0]),
+        ]);
+        all.volumes.get_mut("off").unwrap().schedule.every = 0;
+        for name in ["never", "new"] {
+            all.volumes.get_mut(name).unwrap().since = now;
+        }
+        for name in ["failed-once", "never"] {
+            let failure = Failure {
+                time: now,
+                why: "no space".into(),
+            };
+            let failures = &mut all.volumes.get_mut(name).unwrap().failures;
+            failures.insert(VolumeJobKind::Backup, failure);
+        }
+        let expected = [("never", "no space"), ("old", "its backup is overdue")];
+        let expected = expected.map(|(name, why)| (name.to_owned(), why.to_owned()));
+        assert_eq!(outdated(&all, &Pins::default(), now), expected.into());
     }
 
     #[test]

@@ -1,6 +1,7 @@
 //! The public description of a pinned volume: the JSON of `/v1/swarmer/volumes/` and of the leader's report.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use crate::volumes::BACKUP_HEALTH;
 use serde::{Deserialize, Serialize};
@@ -92,6 +93,12 @@ impl Summary {
             self.doing,
             Some(VolumeJobKind::Move | VolumeJobKind::Restore)
         )
+    }
+
+    /// Whether a scheduled backup is more than an hour late.
+    pub fn is_overdue(&self, now: UnixMillis) -> bool {
+        let newest = self.newest.as_ref().map_or(self.since, |copy| copy.time);
+        self.every > 0 && now - newest > Duration::from_millis(self.every) + Duration::from_hours(1)
     }
 
     /// Describes in a sentence what is lost if the volume's owner does not return.
