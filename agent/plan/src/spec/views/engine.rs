@@ -66,11 +66,13 @@ views! {
 labeled!(Self: ListedContainerView<'j>, ContainerView<'j>, VolumeView<'j>);
 
 impl<'j> VolumeView<'j> {
-    /// The host directory that the volume binds instead of having its own.
-    pub fn bound_directory(self) -> Option<&'j str> {
-        let mut flags = self.options()["o"].as_str()?.split(',');
-        let is_bind = flags.any(|flag| matches!(flag, "bind" | "rbind"));
-        self.options()["device"].as_str().filter(|_| is_bind)
+    /// The host directory that the volume binds instead of having its own, unless it is read-only.
+    pub fn writable_bind(self) -> Option<&'j str> {
+        let flags = self.options()["o"].as_str()?;
+        let has = |wanted| flags.split(',').any(|flag| flag == wanted);
+        self.options()["device"]
+            .as_str()
+            .filter(|_| (has("bind") || has("rbind")) && !has("ro"))
     }
 
     /// Whether the volume is a plain directory, without another driver or options such as those of NFS.

@@ -8,7 +8,7 @@ use serde_json::json;
 use swarmer_compose::{Note, PinnedVolume, Translation};
 #[cfg(target_os = "linux")]
 use swarmer_copier::read_parts;
-use swarmer_core::model::size;
+use swarmer_core::model::{list, size};
 use swarmer_plan::problem_code::ProblemCode;
 use swarmer_plan::spec::labels::TASK_ID_LABEL;
 use swarmer_plan::spec::stack::Stack;
@@ -59,6 +59,14 @@ fn left_behind(name: &str, volume: &str, os: Os) -> String {
 fn not_found(volume: &str) -> StackProblem {
     let what = format!(
         "--copy-data has found no local data for the new volume {volume}, so it starts empty. If Compose has that data, run the command as a user who can reach Docker. Anonymous and external volumes, and those of another project name, are found only through the project's containers, which `docker compose down` removes."
+    );
+    StackProblem::warning(ProblemCode::LocalDataLeftBehind, what)
+}
+
+fn several_projects(names: &[&str]) -> StackProblem {
+    let what = format!(
+        "Compose has run this directory as the projects {}, so their volumes are not copied. Choose one with `-p NAME`.",
+        list(names)
     );
     StackProblem::warning(ProblemCode::LocalDataLeftBehind, what)
 }
@@ -131,6 +139,9 @@ impl LocalData {
                     "this node has a local network {name}, so Swarm cannot create the stack's network: run `docker compose stop` and `docker network rm {name}`"
                 ));
             }
+        }
+        if project.names().len() > 1 && volumes.iter().any(is_new) {
+            found.risks.push(several_projects(&project.names()));
         }
         // A directory without local data is known to be empty.
         let directories = Vec::from_iter(

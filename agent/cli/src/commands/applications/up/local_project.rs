@@ -98,7 +98,7 @@ impl<'s> LocalProject<'s> {
     fn bound_directory(&self, mount: MountPointView<'_>) -> Option<PathBuf> {
         match mount.name() {
             Some(name) => VolumeView(self.volumes.get(name)?)
-                .bound_directory()
+                .writable_bind()
                 .map(resolved),
             None => (mount.kind() == "bind").then(|| resolved(mount.source())),
         }
@@ -107,7 +107,9 @@ impl<'s> LocalProject<'s> {
     /// The volume that Compose has mounted where the stack mounts `pinned`. Its name differs from `pinned` if it is
     /// anonymous, or if Compose ran under another project name.
     pub(super) fn mounted(&self, pinned: &str) -> Option<&str> {
-        let project = self.name()?;
+        let [project] = self.names()[..] else {
+            return None;
+        };
         let containers = self.containers.iter().map(ListedContainerView);
         let mut services = containers.filter(|one| {
             one.label(PROJECT_LABEL) == project && one.label(ONE_OFF_LABEL) != "True"
@@ -123,16 +125,16 @@ impl<'s> LocalProject<'s> {
         })
     }
 
-    /// Compose's name for the project: the stack's, or else that of the newest container from the project's directory.
-    fn name(&self) -> Option<&str> {
+    /// Compose's names for the project: the stack's, or else those of the containers from the project's directory.
+    pub(super) fn names(&self) -> Vec<&str> {
         let containers = || self.containers.iter().map(ListedContainerView);
-        let found = containers()
-            .find(|one| one.label(PROJECT_LABEL) == self.stack.name)
-            .or_else(|| {
-                let directory = resolved(self.directory?);
-                containers().find(|one| resolved(one.label(DIRECTORY_LABEL)) == directory)
-            });
-        Some(found?.label(PROJECT_LABEL))
+        if containers().any(|one| one.label(PROJECT_LABEL) == self.stack.name) {
+            return vec![&self.stack.name];
+        }
+        let directory = self.directory.map(resolved);
+        let own =
+            containers().filter(|one| Some(resolved(one.label(DIRECTORY_LABEL))) == directory);
+        Vec::from_iter(BTreeSet::from_iter(own.map(|one| one.label(PROJECT_LABEL))))
     }
 }
 
@@ -178,6 +180,16 @@ mod tests {
         }
     }
 
+    fn stack(name: &str) -> Stack {
+        let mounts = json!([{ "Source": "data", "Target": "/db/" }, { "Source": "logs", "Target": "/logs" }]);
+        let spec = Spec(json!({ "TaskTemplate": { "ContainerSpec": { "Mounts": mounts } } }));
+        Stack {
+            name: name.into(),
+            services: [(format!("{name}_db"), spec)].into(),
+            ..Stack::default()
+        }
+    }
+
     #[test]
     fn the_containers_of_the_name_or_else_of_the_directory_lead_to_the_volumes() {
         let volume =
@@ -195,17 +207,22 @@ mod tests {
             ("renamed", "/srv/blog", Some("blog_data")),
             ("renamed", "/srv/other", None),
         ] {
-            let mounts = json!([{ "Source": "data", "Target": "/db/" }, { "Source": "logs", "Target": "/logs" }]);
-            let spec = Spec(json!({ "TaskTemplate": { "ContainerSpec": { "Mounts": mounts } } }));
-            let stack = Stack {
-                name: name.into(),
-                services: [(format!("{name}_db"), spec)].into(),
-                ..Stack::default()
-            };
+            let stack = stack(name);
             let project = project(&stack, directory, &containers);
             assert_eq!(project.mounted("data"), local, "{name} in {directory}");
             assert_eq!(project.mounted("logs"), None);
         }
+    }
+
+    #[test]
+    fn none_of_several_projects_from_one_directory_is_chosen() {
+        let mounts = json!([{ "Type": "volume", "Name": "data", "Destination": "/db" }]);
+        let mut containers = ["live", "test"].map(|name| container(name, "exited", &mounts));
+        containers[1]["Labels"][DIRECTORY_LABEL] = json!("/srv/live");
+        let stack = stack("shop");
+        let project = project(&stack, "/srv/live", &containers);
+        assert_eq!(project.names(), ["live", "test"]);
+        assert_eq!(project.mounted("data"), None);
     }
 
     #[test]
@@ -253,7 +270,12 @@ mod tests {
             "/srv/blog",
             &[container("shop", "running", &mounts)],
         );
-        for (flags, expected) in [("bind", 1), ("rw,rbind", 1), ("addr=10.0.0.1", 0)] {
+        for (flags, expected) in [
+            ("bind", 1),
+            ("rw,rbind", 1),
+            ("bind,ro", 0),
+            ("addr=10.0.0.1", 0),
+        ] {
             let volume = json!({ "Options": { "o": flags, "device": "/srv/blog/data" } });
             project.volumes.insert("db".into(), volume);
             assert_eq!(
