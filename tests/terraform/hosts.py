@@ -191,6 +191,7 @@ class Hosts:
         for host in self.hosts.values():
             host.stop()
         self.metadata.shutdown()
+        self.metadata.server_close()
         run(["ip", "link", "delete", "vpc"])
 
 
