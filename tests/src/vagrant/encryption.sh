@@ -12,10 +12,11 @@ block)
     nft 'table inet esp-test { chain input { type filter hook input priority 0; meta l4proto esp drop; }; }'
     ;;
 count)
-    # A decrypted packet passes the hook again, with an IPsec mark.
+    # A decrypted packet passes the hook again, with an IPsec mark. The agents' own probes have the network ID 15.
     nft 'table inet esp-test { counter encrypted { }; counter plain { };
         chain input { type filter hook input priority -400;
-        meta l4proto esp counter name encrypted; udp dport 4789 meta ipsec missing counter name plain; }; }'
+        meta l4proto esp counter name encrypted;
+        udp dport 4789 @th,96,24 != 15 meta ipsec missing counter name plain; }; }'
     ;;
 bytes)
     nft list counter inet esp-test "$1" | sed -n 's/.*bytes //p'
