@@ -59,8 +59,9 @@ pub(crate) struct Restic<'h> {
     is_read_only: bool,
 }
 
-/// Returns the reason to stop restic when `limit` has passed.
+/// Returns the reason to stop restic when `limit` has passed, or on slow hosts its multiple.
 async fn timeout(limit: Duration) -> String {
+    let limit = clock::scaled(limit);
     tokio::time::sleep(limit).await;
     format!("did not finish within {} s", limit.as_secs())
 }
