@@ -12,7 +12,7 @@ block)
     nft 'table inet esp-test { chain input { type filter hook input priority 0; meta l4proto esp drop; }; }'
     ;;
 count)
-    # A decrypted packet passes the hook again, with an IPsec mark. The agents' own probes have the network ID 15.
+    # A decrypted packet passes the hook again, with an IPsec mark. VXLAN ID 15 is that of the agents' probes.
     nft 'table inet esp-test { counter encrypted { }; counter plain { };
         chain input { type filter hook input priority -400;
         meta l4proto esp counter name encrypted;

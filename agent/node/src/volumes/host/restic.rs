@@ -59,7 +59,7 @@ pub(crate) struct Restic<'h> {
     is_read_only: bool,
 }
 
-/// Returns the reason to stop restic when `limit` has passed, or on slow hosts its multiple.
+/// Returns the reason to stop restic when `limit`, multiplied by `timing.multiplier`, has passed.
 async fn timeout(limit: Duration) -> String {
     let limit = clock::scaled(limit);
     tokio::time::sleep(limit).await;
