@@ -27,6 +27,8 @@ const STOP_TAKES: Duration = Duration::from_secs(20);
 #[derive(Debug)]
 pub struct Node {
     settings: Mutex<Settings>,
+    /// The text of a `swarmer.yaml` that applies instead of the settings.
+    config: Mutex<Option<String>>,
     name: String,
     role: Role,
     place: Mutex<Place>,
@@ -44,6 +46,7 @@ impl Node {
             name: settings.name.clone(),
             role: settings.role,
             settings: Mutex::new(settings),
+            config: Mutex::new(None),
             place: Mutex::new(place),
             folder,
             program: Mutex::new(None),
@@ -85,6 +88,11 @@ impl Node {
     /// Changes its settings from the next start on.
     pub fn reconfigure(&self, change: impl FnOnce(&mut Settings)) {
         change(&mut self.settings.lock().unwrap_or_else(PoisonError::into_inner));
+        *self.config() = None;
+    }
+
+    fn config(&self) -> MutexGuard<'_, Option<String>> {
+        self.config.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Its agent is this program from the next start on; `None`: the program under test.
@@ -102,14 +110,18 @@ impl Node {
         self.folder.join("agent.log")
     }
 
-    /// Writes `swarmer.yaml` and starts the agent; does not wait.
-    pub fn start(&self) -> Result<()> {
-        self.start_with(&self.settings().to_string())
+    /// Starts the agent with this text as its `swarmer.yaml`. As on a real host, the text also applies to later
+    /// starts, until the node is reconfigured.
+    pub fn start_with(&self, text: &str) -> Result<()> {
+        *self.config() = Some(text.to_owned());
+        self.start()
     }
 
-    /// Starts the agent with this text as its `swarmer.yaml`.
-    pub fn start_with(&self, text: &str) -> Result<()> {
-        fs::write(self.config_path(), text)?;
+    /// Writes `swarmer.yaml` and starts the agent; does not wait.
+    pub fn start(&self) -> Result<()> {
+        let given = self.config().clone();
+        let text = given.unwrap_or_else(|| self.settings().to_string());
+        fs::write(self.config_path(), &text)?;
         if let Place::Machine(machine) = self.place() {
             // Where the engine's unit looks for it.
             fs::write(machine.path("/etc/swarmer/swarmer.yaml"), text)?;
