@@ -194,7 +194,7 @@ impl Web {
         Ok(found)
     }
 
-    /// The IDs of the POSTs that the app has received. An ID ends with the request's number.
+    /// The IDs of the POSTs that the app has received.
     fn received_posts(&self) -> Result<Vec<String>> {
         let mut got = Vec::new();
         for node in self.cluster.nodes() {
