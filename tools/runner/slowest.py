@@ -6,6 +6,7 @@ The errors of the failed tests follow, because they are hard to find among the a
 
 import re
 import sys
+from itertools import takewhile
 from pathlib import Path
 
 import results
@@ -14,6 +15,8 @@ from results import Outcome, Result
 
 COLUMNS = [*KINDS, "other"]
 ERROR_LINES = 6
+# CI keeps only the end of the output, so a long error must not displace the others.
+ERROR_WIDTH = 200
 
 
 def print_row(name: str, found: list[Result]) -> None:
@@ -23,10 +26,16 @@ def print_row(name: str, found: list[Result]) -> None:
 
 
 def error_in(log: str) -> list[str]:
-    """The beginning of a test's last error or panic, or else the end of its log."""
-    lines = [line for line in log.splitlines() if line.strip()]
+    """The first paragraph of a test's last error or panic, or else the end of its log."""
+    lines = log.rstrip().splitlines()
     starts = [number for number, line in enumerate(lines) if re.match("Error: |thread .* panicked", line)]
-    return lines[starts[-1] if starts else -ERROR_LINES :][:ERROR_LINES]
+    error = list(takewhile(str.strip, lines[starts[-1] :]))[:ERROR_LINES] if starts else lines[-ERROR_LINES:]
+    return [shorten(line) for line in error]
+
+
+def shorten(line: str) -> str:
+    half = ERROR_WIDTH // 2
+    return line if len(line) <= ERROR_WIDTH else f"{line[:half]} ... {line[-half:]}"
 
 
 def main(directory: str, count: str = "15") -> None:
