@@ -1,7 +1,9 @@
 //! Keeps the bucket complete, while this server leads the cluster. The first leader takes over what the
 //! bucket has already.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs::File;
+use std::io;
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
 
@@ -12,6 +14,7 @@ use swarmer_plan::facts;
 use swarmer_plan::registry::{Digest, Repository};
 use swarmer_runtime::task::{Looper, Next, Round, RoundResult, Shutdown, clock};
 
+use super::blobs::Purpose;
 use super::bucket::{Bucket, BucketError, SavedIndex};
 use super::images::Images;
 
@@ -39,8 +42,8 @@ enum BucketLoopError {
     Bucket(#[from] BucketError),
     #[error(transparent)]
     Store(#[from] StoreError),
-    #[error("cannot read an image from this server's disk: {0}")]
-    Disk(#[from] std::io::Error),
+    #[error("cannot upload {0}: {1}")]
+    Upload(Digest, io::Error),
     #[error("cannot import an image from the bucket: {0}")]
     TakeOver(String),
     #[error(
@@ -76,30 +79,28 @@ impl BucketLoop {
 
     async fn work(&mut self) -> Result<(), BucketLoopError> {
         let store = Arc::clone(self.images.peers.store());
-        let leads = store.contact().leader == Some(self.images.peers.me());
+        let me = self.images.peers.me();
+        let leads = || store.contact().leader == Some(me);
         let since = |then: Instant| clock::now() - then;
         let mut blobs = BTreeMap::new();
         if self.listed.is_none_or(|listed| since(listed) >= LIST_EVERY) {
             blobs = self.bucket.list().await?;
             self.listed = Some(clock::now());
         }
-        if !leads || !self.images.index.refresh().await {
+        if !leads() || !self.images.index.refresh().await {
             return Ok(());
         }
         if store.state().internal(TAKEN).is_none() {
             self.take_over().await?;
         }
+        // The index follows its content (I2), so an image that is pushed during the uploads waits for the next round.
+        let repositories = self.images.index.repositories();
         let needed = self.images.index.needed();
-        for digest in needed.iter().filter(|digest| !self.bucket.has(digest)) {
-            // What is not on this disk yet comes later.
-            if let Some((file, _)) = self.images.blobs.get(digest) {
-                self.bucket.put(digest, file).await?;
-            }
-            if self.shutdown.is_begun() {
-                return Ok(());
-            }
+        self.upload(&needed).await?;
+        if self.shutdown.is_begun() || !leads() {
+            return Ok(());
         }
-        self.save().await?;
+        self.save(repositories).await?;
         let now = clock::wall();
         let is_old = |put: &SystemTime| now.duration_since(*put).is_ok_and(|age| age > KEPT);
         blobs.retain(|digest, put| is_old(put) && !needed.contains(digest));
@@ -112,6 +113,38 @@ impl BucketLoop {
         Ok(())
     }
 
+    /// Uploads the content that the bucket lacks, until the shutdown begins. Content that is lost is left out.
+    async fn upload(&self, needed: &BTreeSet<Digest>) -> Result<(), BucketLoopError> {
+        let missing = needed.iter().filter(|digest| !self.bucket.has(digest));
+        let missing: BTreeSet<Digest> = missing.cloned().collect();
+        let lost = self.images.lost(missing.clone()).await.unwrap_or_default();
+        let mut result = Ok(());
+        for digest in missing.difference(&lost) {
+            if self.shutdown.is_begun() {
+                break;
+            }
+            let failed = |error| BucketLoopError::Upload(digest.clone(), error);
+            match self.open(digest).await {
+                Ok(file) => self.bucket.put(digest, file).await.map_err(failed)?,
+                Err(error) => result = Err(failed(error)),
+            }
+        }
+        result
+    }
+
+    /// Opens content on this server's disk, after replicating it if it is not there yet.
+    async fn open(&self, digest: &Digest) -> io::Result<File> {
+        if !self.images.blobs.has(digest) {
+            self.images.fetch(digest, Purpose::Replication).await?;
+        }
+        let (file, _) = self
+            .images
+            .blobs
+            .get(digest)
+            .ok_or(io::ErrorKind::NotFound)?;
+        Ok(file)
+    }
+
     async fn is_ours(&self) -> Result<bool, BucketLoopError> {
         let state = self.images.peers.store().state();
         let saved = self.bucket.index().await?;
@@ -119,8 +152,10 @@ impl BucketLoop {
         Ok(saved.map(|saved| saved.cluster) == own)
     }
 
-    async fn save(&mut self) -> Result<(), BucketLoopError> {
-        let repositories = self.images.index.repositories();
+    async fn save(
+        &mut self,
+        repositories: BTreeMap<String, Repository>,
+    ) -> Result<(), BucketLoopError> {
         let state = self.images.peers.store().state();
         let Some(cluster) = state.cluster().filter(|_| repositories != self.saved) else {
             return Ok(());

@@ -1,5 +1,6 @@
 //! Where else images are: in a bucket, and in what another registry has left.
 
+use std::collections::BTreeSet;
 use std::fs;
 use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::path::Path;
@@ -37,17 +38,26 @@ fn serve_s3(folder: &Path, address: SocketAddr) -> Result<Process> {
     Ok(server)
 }
 
+/// Stops the pusher when five more images have been acknowledged.
 fn push_some(pusher: Pusher, images: &Acknowledged) -> Result<()> {
+    let wanted = images.count() + 5;
     wait::until("images are pushed", WITHIN, || {
-        ensure!(images.count() > 10, "{}", images.count());
+        ensure!(images.count() >= wanted, "{} of {wanted}", images.count());
         Ok(())
     })?;
     drop(pusher);
     Ok(())
 }
 
+/// The digests of the manifests and layers that the index in a bucket's `root` names.
+fn indexed(root: &Path) -> Result<BTreeSet<String>> {
+    let index = fs::read_to_string(root.join("images.json"))?;
+    let digests = index.split('"').filter(|text| text.starts_with("sha256:"));
+    Ok(digests.map(str::to_owned).collect())
+}
+
 #[test]
-fn a_bucket_outlives_the_whole_cluster() -> Result<()> {
+fn i2_a_bucket_outlives_the_whole_cluster() -> Result<()> {
     let needs = [images::NEEDS, &[Need::Target(S3)]].concat();
     if !needs::met(&needs) {
         return Ok(());
@@ -55,6 +65,7 @@ fn a_bucket_outlives_the_whole_cluster() -> Result<()> {
     let phases = Phases::of("a bucket outlives the whole cluster");
     let folder = Scratch::new("s3")?;
     let buckets = folder.path().join("buckets");
+    let root = buckets.join("images/kept/here");
     let address = free_port()?;
     fs::create_dir_all(buckets.join("images"))?;
     let mut server = serve_s3(&buckets, address)?;
@@ -68,10 +79,19 @@ fn a_bucket_outlives_the_whole_cluster() -> Result<()> {
         let cluster = Cluster::of(3).registry_on(&s3).start()?;
         wait_healthy(&cluster)?;
         let client = Client::of(&cluster)?;
-        push_some(
-            client.push("team/app", cluster.servers(), &images)?,
-            &images,
-        )?;
+        phases.phase("during pushes, the bucket's index names only what the bucket has");
+        let pusher = client.push("team/app", cluster.servers(), &images)?;
+        let named = cluster.wait("the bucket has an image", WITHIN * 2, || {
+            let named = indexed(&root)?;
+            ensure!(!named.is_empty(), "the index is empty");
+            Ok(named)
+        })?;
+        drop(pusher);
+        for digest in named {
+            let value = digest.trim_start_matches("sha256:");
+            let blob = format!("docker/registry/v2/blobs/sha256/{}/{value}", &value[..2]);
+            ensure!(root.join(blob).join("data").exists(), "{digest} is missing");
+        }
         phases.phase("the S3 server is away: pushes go on, and an operator hears of it");
         server.kill()?;
         push_some(client.push("other", cluster.servers(), &images)?, &images)?;
@@ -84,12 +104,11 @@ fn a_bucket_outlives_the_whole_cluster() -> Result<()> {
             Ok(())
         })?;
         server = serve_s3(&buckets, address)?;
-        let index = buckets.join("images/kept/here/images.json");
         cluster.wait("the bucket has all images", WITHIN * 2, || {
-            let saved = fs::read_to_string(&index)?;
+            let saved = indexed(&root)?;
             let text = images.text();
             let missing = text.lines().filter_map(|line| line.split(' ').nth(2));
-            let missing = missing.filter(|digest| !saved.contains(digest)).count();
+            let missing = missing.filter(|digest| !saved.contains(*digest)).count();
             ensure!(missing == 0, "{missing} are missing");
             Ok(())
         })?;
