@@ -29,6 +29,6 @@ impl Images {
     }
 
     async fn json(&self, digest: &str) -> Option<Value> {
-        serde_json::from_slice(&self.read(&Digest::parse(digest)?).await?).ok()
+        serde_json::from_slice(&self.read(&Digest::parse(digest)?).await.ok()?).ok()
     }
 }

@@ -166,7 +166,7 @@ impl Images {
     /// The descriptor of the manifest that an engine has pushed. Docker's containerd store may push a whole index.
     async fn part(&self, repository: &str, architecture: &str) -> Option<Value> {
         let (digest, record) = self.find(repository, &part_tag(architecture)).await?;
-        let content: Value = serde_json::from_slice(&self.read(&digest).await?).ok()?;
+        let content: Value = serde_json::from_slice(&self.read(&digest).await.ok()?).ok()?;
         if content["manifests"].is_array() {
             let mut listed = items(&content["manifests"]);
             return listed

@@ -46,7 +46,10 @@ impl Images {
         let unknown = || Refusal::no_such("MANIFEST_UNKNOWN", reference);
         let found = self.find(repository, reference).await;
         let (digest, record) = found.ok_or_else(unknown)?;
-        let bytes = self.read(&digest).await.ok_or_else(unknown)?;
+        let bytes = match self.read(&digest).await {
+            Err(refusal) if refusal.is_not_found() => return Err(unknown()),
+            read => read?,
+        };
         let answer = Response::builder()
             .header(CONTENT_TYPE, record.media_type)
             .header(CONTENT_LENGTH, bytes.len())

@@ -107,12 +107,17 @@ impl Images {
         file(found, length, headers)
     }
 
+    /// Content from wherever it is. It counts as unknown only if no place that may have it has failed.
     pub(super) async fn blob(&self, digest: &Digest, headers: &HeaderMap) -> Answer {
         if let Some((found, length)) = self.blobs.get(digest) {
             return file(found, length, headers);
         }
-        if self.in_bucket(digest).is_some() && self.fetch(digest, Purpose::Request).await.is_ok() {
-            return self.local_blob(digest, headers);
+        let mut failure = None;
+        if self.in_bucket(digest).is_some() {
+            match self.fetch(digest, Purpose::Request).await {
+                Ok(()) => return self.local_blob(digest, headers),
+                Err(error) => failure = Some(Refusal::from(error)),
+            }
         }
         let answer = self.peers.blob(digest, headers).await;
         let is_needed = || self.index.needed().contains(digest);
@@ -123,17 +128,18 @@ impl Images {
                 return self.local_blob(digest, headers);
             }
         }
-        answer
+        let failure = failure.filter(|failure| !failure.is_about_image());
+        answer.map_err(|refusal| failure.unwrap_or(refusal))
     }
 
     /// Small content, such as a manifest.
-    pub(super) async fn read(&self, digest: &Digest) -> Option<Bytes> {
+    pub(super) async fn read(&self, digest: &Digest) -> Result<Bytes, Refusal> {
         if let Some(bytes) = self.blobs.read(digest) {
-            return Some(bytes);
+            return Ok(bytes);
         }
-        let answer = self.blob(digest, &HeaderMap::new()).await.ok()?;
-        let content = answer.into_body().collect().await.ok()?;
-        Some(content.to_bytes())
+        let answer = self.blob(digest, &HeaderMap::new()).await?;
+        let content = answer.into_body().collect().await;
+        Ok(content.map_err(Refusal::unavailable)?.to_bytes())
     }
 }
 

@@ -59,7 +59,7 @@ impl Images {
         let digest = image.digest.as_ref().map(Digest::as_str);
         let reference = digest.or(image.tag())?;
         let (digest, _) = self.find(&image.repository, reference).await?;
-        let content = self.read(&digest).await?;
+        let content = self.read(&digest).await.ok()?;
         Some((digest, String::from_utf8_lossy(&content).into_owned()))
     }
 

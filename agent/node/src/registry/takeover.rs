@@ -44,8 +44,7 @@ pub(super) fn images(files: &[OldFile], tags: &[(OldFile, Digest)]) -> Vec<OldIm
 impl Images {
     /// Records an image whose content is here, or in the bucket. Tags that mean something already stay.
     pub(super) async fn take_over(&self, image: &OldImage) -> Result<(), Refusal> {
-        let content = self.read(&image.digest).await;
-        let content = content.ok_or_else(|| Refusal::no_blob(&image.digest))?;
+        let content = self.read(&image.digest).await?;
         let manifest = Manifest::parse(&content, "application/vnd.oci.image.manifest.v1+json");
         let manifest = manifest.map_err(Refusal::manifest)?;
         let known = self.index.repository(&image.repository).unwrap_or_default();

@@ -95,7 +95,8 @@ fn i2_a_bucket_outlives_the_whole_cluster() -> Result<()> {
         phases.phase("the S3 server is away: pushes go on, and an operator hears of it");
         server.kill()?;
         push_some(client.push("other", cluster.servers(), &images)?, &images)?;
-        cluster.wait("a warning", WITHIN, || {
+        // The S3 client's random pauses between its attempts add up to at most 70 s.
+        cluster.wait("a warning", WITHIN * 2, || {
             let output = process::run(&mut cluster.swarmer("s1", &["status"])?)?;
             ensure!(
                 output.contains("the registry's bucket is missing some images"),
@@ -117,11 +118,23 @@ fn i2_a_bucket_outlives_the_whole_cluster() -> Result<()> {
     let cluster = Cluster::of(3).registry_on(&s3).start()?;
     wait_healthy(&cluster)?;
     let client = Client::of(&cluster)?;
+    let get = |path: &str| process::run(&mut client.curl(cluster.node("s1"), path));
+    let text = images.text();
+    let tag = text.split(' ').nth(1).context("no image")?;
+    cluster.wait("the first image is listed", WITHIN, || {
+        let tags = get("/v2/team/app/tags/list")?;
+        ensure!(tags.contains(&format!("\"{tag}\"")), "{tags}");
+        Ok(())
+    })?;
+    phases.phase("an image in an unreachable bucket is unavailable, not unknown");
+    server.kill()?;
+    let refusal = get(&format!("/v2/team/app/manifests/{tag}"));
+    let refusal = refusal.err().context("the image came from nowhere")?;
+    ensure!(refusal.to_string().contains("UNAVAILABLE"), "{refusal}");
+    let _server = serve_s3(&buckets, address)?;
     cluster.wait("all images are there", WITHIN, || {
         client.check(&images, cluster.servers())
-    })?;
-    ensure!(server.is_running(), "the S3 server ended");
-    Ok(())
+    })
 }
 
 #[test]
