@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 use std::fs::File;
-use std::io::{self, Read};
+use std::io;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
@@ -13,12 +13,13 @@ use futures_util::stream::BoxStream;
 use http_body_util::BodyExt as _;
 use hyper::{Request, Response};
 use object_store::aws::{AmazonS3, AmazonS3Builder, AmazonS3ConfigKey};
+use object_store::buffered::BufWriter;
 use object_store::client::{
     ClientOptions, HttpClient as StoreClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest,
     HttpResponse, HttpResponseBody, HttpService,
 };
 use object_store::path::Path;
-use object_store::{ObjectStore as _, ObjectStoreExt as _, WriteMultipart};
+use object_store::{ObjectStore as _, ObjectStoreExt as _};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use swarmer_core::config::{S3, Secret, SecretError, SecretSource};
@@ -27,6 +28,7 @@ use swarmer_core::model::url::{ParseError, Position, Url};
 use swarmer_plan::outbound::advised;
 use swarmer_plan::registry::{Digest, OldFile, Repository, blob_path};
 use swarmer_runtime::http_client::{Cause, HttpClient, Proxies};
+use tokio::io::{AsyncWriteExt as _, BufReader};
 
 use super::takeover::{self, OldImage};
 use crate::outbound;
@@ -35,6 +37,8 @@ const INDEX: &str = "images.json";
 /// The size of an upload's parts, unless there would be too many. So much of each is in memory.
 const PART: u64 = 8 << 20;
 const MAX_PARTS: u64 = 10_000;
+/// Read from the disk at once.
+const PIECE: usize = 256 * 1024;
 /// The addresses of an endpoint share this time, and Amazon's have eight.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(15);
 /// For one part or answer.
@@ -124,30 +128,16 @@ impl Bucket {
         OldFile::parse(path.trim_start_matches('/'))
     }
 
-    /// Copies a file of this server's disk.
-    pub(super) async fn put(&self, digest: &Digest, mut file: File) -> io::Result<()> {
+    /// Copies a file of this server's disk, with a single request if it is smaller than a part.
+    pub(super) async fn put(&self, digest: &Digest, file: File) -> io::Result<()> {
         let location = self.at(&blob_path(digest));
         let length = file.metadata()?.len();
-        let upload = self.store.put_multipart(&location).await?;
         let part = usize::try_from(part_size(length)).map_err(io::Error::other)?;
-        let mut upload = WriteMultipart::new_with_chunk_size(upload, part);
-        loop {
-            let (read, rest) = super::blobs::blocking(move || {
-                let mut piece = Vec::with_capacity(part);
-                Read::by_ref(&mut file)
-                    .take(part as u64)
-                    .read_to_end(&mut piece)?;
-                Ok((piece, file))
-            })
-            .await?;
-            file = rest;
-            if read.is_empty() {
-                break;
-            }
-            upload.wait_for_capacity(1).await?;
-            upload.put(read.into());
-        }
-        upload.finish().await?;
+        let store = Arc::new(self.store.clone());
+        let mut upload = BufWriter::with_capacity(store, location, part).with_max_concurrency(1);
+        let mut file = BufReader::with_capacity(PIECE, tokio::fs::File::from_std(file));
+        tokio::io::copy_buf(&mut file, &mut upload).await?;
+        upload.shutdown().await?;
         self.known.lock().insert(digest.clone(), length);
         Ok(())
     }
