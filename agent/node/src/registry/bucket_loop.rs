@@ -22,6 +22,8 @@ use super::images::Images;
 pub(super) const TAKEN: &str = "registry/bucket";
 const TICK: Duration = Duration::from_mins(1);
 const AFTER_CHANGE: Duration = Duration::from_secs(5);
+/// A round that takes longer counts as a problem, until a shorter one has caught up.
+const LATE: Duration = Duration::from_mins(1);
 const LIST_EVERY: Duration = Duration::from_mins(10);
 /// Content that no image needs is deleted from the bucket when its upload is older than this.
 const KEPT: Duration = Duration::from_hours(7 * 24);
@@ -230,10 +232,51 @@ impl Round for BucketLoop {
     }
 
     async fn round(&mut self) -> RoundResult {
-        let done = self.work().await;
-        let problem = done.as_ref().err().map(ToString::to_string);
-        self.report.set(facts::IMAGES_BUCKET, problem);
-        done?;
-        Ok(Next::OnTick)
+        let report = Arc::clone(&self.report);
+        reported(&report, self.work()).await
+    }
+}
+
+/// Runs a round, and reports whether the bucket is behind.
+async fn reported(
+    report: &Report,
+    work: impl Future<Output = Result<(), BucketLoopError>>,
+) -> RoundResult {
+    tokio::pin!(work);
+    let set = |problem: Option<String>| report.set(facts::IMAGES_BUCKET, problem);
+    let done = match tokio::time::timeout(LATE, &mut work).await {
+        Ok(done) => done,
+        Err(_) => {
+            set(Some("the transfers take more than a minute".to_owned()));
+            match work.await {
+                Ok(()) => return Ok(Next::After(AFTER_CHANGE)),
+                failed => failed,
+            }
+        }
+    };
+    set(done.as_ref().err().map(ToString::to_string));
+    done?;
+    Ok(Next::OnTick)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_slow_bucket_is_reported_until_a_short_round_has_caught_up() {
+        let report = Report::default();
+        let is_behind = || report.all().values().any(|problem| !problem.is_empty());
+        let slow = async {
+            tokio::time::sleep(LATE / 2).await;
+            assert!(!is_behind());
+            tokio::time::sleep(LATE).await;
+            assert!(is_behind());
+            Ok(())
+        };
+        reported(&report, slow).await.unwrap();
+        assert!(is_behind());
+        reported(&report, async { Ok(()) }).await.unwrap();
+        assert!(!is_behind());
     }
 }

@@ -101,7 +101,7 @@ fn bucket(status: &ClusterStatus) -> Option<Finding> {
     (!why.is_empty()).then(|| {
         finding
             .evidence(why)
-            .cost("These images are stored only on the servers' disks.")
+            .cost("New images are stored only on the servers' disks, and those of an earlier cluster may be unavailable.")
     })
 }
 
