@@ -100,6 +100,12 @@ fn piece(file: &File, from: u64, most: u64) -> io::Result<Bytes> {
     Ok(buffer.into())
 }
 
+fn unreachable_holder(digest: &Digest) -> Refusal {
+    Refusal::unavailable(format!(
+        "a server that may have blob {digest} is unreachable"
+    ))
+}
+
 impl Images {
     pub(super) fn local_blob(&self, digest: &Digest, headers: &HeaderMap) -> Answer {
         let found = self.blobs.get(digest);
@@ -119,17 +125,27 @@ impl Images {
                 Err(error) => failure = Some(Refusal::from(error)),
             }
         }
-        let answer = self.peers.blob(digest, headers).await;
+        let refusal = match self.peers.blob(digest, headers).await {
+            Ok(answer) => return Ok(answer),
+            Err(refusal) => failure
+                .filter(|failure| !failure.is_about_image())
+                .unwrap_or(refusal),
+        };
         let is_needed = || self.index.needed().contains(digest);
-        if answer.is_err() && is_needed() {
+        if is_needed() {
             // Either a client deleted the blob just when a push referred to it, or this server's state is outdated.
             self.index.refresh().await;
-            if is_needed() && self.blobs.reveal(digest, Purpose::Request) {
+            if !is_needed() {
+                return Err(refusal);
+            }
+            if self.blobs.reveal(digest, Purpose::Request) {
                 return self.local_blob(digest, headers);
             }
+            if refusal.is_not_found() && self.lost([digest.clone()]).await.is_none() {
+                return Err(unreachable_holder(digest));
+            }
         }
-        let failure = failure.filter(|failure| !failure.is_about_image());
-        answer.map_err(|refusal| failure.unwrap_or(refusal))
+        Err(refusal)
     }
 
     /// Small content, such as a manifest.
@@ -153,10 +169,7 @@ impl Peers {
             Err(_) => self.who_has(digest, self.lapsed()).await,
             found => found,
         };
-        let Ok((first, length)) = found else {
-            let message = format!("a server that may have blob {digest} is unreachable");
-            return Err(Refusal::unavailable(message));
-        };
+        let (first, length) = found.map_err(|_| unreachable_holder(digest))?;
         let mut servers = self.others();
         servers.retain(|other| other.id != first.id);
         servers.push(first);
@@ -239,5 +252,44 @@ impl Reader {
             self.servers.insert(0, peer);
         }
         self.patience *= 2;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use swarmer_cluster::store::test_leader::{Cluster, member};
+    use swarmer_core::model::Role;
+    use swarmer_plan::registry::Algorithm;
+    use swarmer_runtime::pki::tls;
+
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn an_image_s_content_is_unknown_only_if_every_server_says_so() {
+        let [needed, other] = [1, 2].map(|byte| Digest::new(Algorithm::Sha256, &[byte; 32]));
+        let record = r#"{"media_type":"m","size":1,"content":1,"pushed":5}"#;
+        let record = serde_json::from_str(record).unwrap();
+        // The registry of a second server is not running.
+        for (servers, code) in [(1, "BLOB_UNKNOWN"), (2, "UNAVAILABLE")] {
+            let members: Vec<_> = (1..=servers).map(|id| member(id, Role::Server)).collect();
+            let me = members[0].id;
+            let peers = Peers::new(
+                me,
+                Cluster::of(members).store(),
+                tls::any_server_config(),
+                1,
+            );
+            let directory = tempfile::tempdir().unwrap();
+            let images = Images::open(directory.path(), peers, None).unwrap();
+            images
+                .index
+                .put("app", &needed, &record, Vec::new())
+                .await
+                .unwrap();
+
+            let refusal = images.read(&needed).await.unwrap_err();
+            assert!(refusal.to_string().starts_with(code), "{refusal}");
+            assert!(images.read(&other).await.unwrap_err().is_not_found());
+        }
     }
 }
