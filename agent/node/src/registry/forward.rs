@@ -33,12 +33,18 @@ impl Peers {
         let is_granted = matches!(admission, Admission::Granted(_));
         let path = path(&parts.uri).unwrap_or_default();
         let target = Target::parse(&path);
+        // Manifests, and requests without a body. Docker never repeats them itself.
+        let mut is_small = matches!(target, Some(Target::Manifest { .. })) || body.is_end_stream();
         if let Some(Target::Blob { digest, .. }) = target
             && let Some(digest) = Digest::parse(digest)
             && parts.method == Method::GET
             && is_granted
         {
-            return self.blob(&digest, &parts.headers).await;
+            match self.blob(&digest, &parts.headers).await {
+                // Only a server can look beyond the disks, and it may need long to get a layer from the bucket.
+                Err(refusal) if refusal.is_not_found() => is_small = false,
+                answer => return answer,
+            }
         }
         for name in [CONNECTION, EXPECT, HOST, TRANSFER_ENCODING, PASSED] {
             parts.headers.remove(name);
@@ -54,8 +60,6 @@ impl Peers {
         parts
             .headers
             .insert(PASSED, HeaderValue::from_static(passed));
-        // Manifests, and requests without a body. Docker never repeats them itself.
-        let is_small = matches!(target, Some(Target::Manifest { .. })) || body.is_end_stream();
         if is_small {
             let body = Limited::new(body, MOST_BYTES).collect().await;
             let body = body.map_err(Refusal::manifest)?.to_bytes();

@@ -115,7 +115,7 @@ fn i2_a_bucket_outlives_the_whole_cluster() -> Result<()> {
         })?;
     }
     phases.phase("all servers and their disks are gone: a new cluster has the same images");
-    let cluster = Cluster::of(3).registry_on(&s3).start()?;
+    let cluster = Cluster::of(3).workers(1).registry_on(&s3).start()?;
     wait_healthy(&cluster)?;
     let client = Client::of(&cluster)?;
     let get = |path: &str| process::run(&mut client.curl(cluster.node("s1"), path));
@@ -132,6 +132,13 @@ fn i2_a_bucket_outlives_the_whole_cluster() -> Result<()> {
     let refusal = refusal.err().context("the image came from nowhere")?;
     ensure!(refusal.to_string().contains("UNAVAILABLE"), "{refusal}");
     let _server = serve_s3(&buckets, address)?;
+    phases.phase("a worker's engine gets a layer that is on no server's disk yet");
+    let layer = text.split(' ').nth(3).context("no layer")?;
+    let mut pull = client.curl(cluster.node("w1"), &format!("/v2/team/app/blobs/{layer}"));
+    // A worker reads from the servers' disks itself only for a client with a certificate, such as its engine.
+    pull.current_dir(cluster.log_in()?);
+    pull.args(["--cert", "cert.pem", "--key", "key.pem", "-o", "/dev/null"]);
+    cluster.wait("the layer arrives", WITHIN, || process::run(&mut pull))?;
     cluster.wait("all images are there", WITHIN, || {
         client.check(&images, cluster.servers())
     })
