@@ -136,7 +136,11 @@ impl Bucket {
         let store = Arc::new(self.store.clone());
         let mut upload = BufWriter::with_capacity(store, location, part).with_max_concurrency(1);
         let mut file = BufReader::with_capacity(PIECE, tokio::fs::File::from_std(file));
-        tokio::io::copy_buf(&mut file, &mut upload).await?;
+        if let Err(error) = tokio::io::copy_buf(&mut file, &mut upload).await {
+            // S3 keeps the parts of an unfinished upload, and each attempt would add more.
+            let _ = upload.abort().await;
+            return Err(error);
+        }
         upload.shutdown().await?;
         self.known.lock().insert(digest.clone(), length);
         Ok(())
