@@ -38,9 +38,9 @@ fn serve_s3(folder: &Path, address: SocketAddr) -> Result<Process> {
     Ok(server)
 }
 
-/// Stops the pusher when five more images have been acknowledged.
+/// Stops the pusher when more than ten further images have been acknowledged.
 fn push_some(pusher: Pusher, images: &Acknowledged) -> Result<()> {
-    let wanted = images.count() + 5;
+    let wanted = images.count() + 11;
     wait::until("images are pushed", WITHIN, || {
         ensure!(images.count() >= wanted, "{} of {wanted}", images.count());
         Ok(())
@@ -131,7 +131,7 @@ fn i2_a_bucket_outlives_the_whole_cluster() -> Result<()> {
     let refusal = get(&format!("/v2/team/app/manifests/{tag}"));
     let refusal = refusal.err().context("the image came from nowhere")?;
     ensure!(refusal.to_string().contains("UNAVAILABLE"), "{refusal}");
-    let _server = serve_s3(&buckets, address)?;
+    server = serve_s3(&buckets, address)?;
     phases.phase("a worker's engine gets a layer that is on no server's disk yet");
     let layer = text.split(' ').nth(3).context("no layer")?;
     let mut pull = client.curl(cluster.node("w1"), &format!("/v2/team/app/blobs/{layer}"));
@@ -141,7 +141,9 @@ fn i2_a_bucket_outlives_the_whole_cluster() -> Result<()> {
     cluster.wait("the layer arrives", WITHIN, || process::run(&mut pull))?;
     cluster.wait("all images are there", WITHIN, || {
         client.check(&images, cluster.servers())
-    })
+    })?;
+    ensure!(server.is_running(), "the S3 server ended");
+    Ok(())
 }
 
 #[test]
